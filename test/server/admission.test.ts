@@ -19,6 +19,7 @@ class Client {
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
+  // `encodedBytesPerByte` is how much a value can grow in a response: 1 for a binary encoding, and 6 for JSON's escapes.
   constructor(encodedBytesPerByte: number) {
     this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
@@ -54,8 +55,8 @@ class Client {
   }
 }
 
-test.each([1, 6])('256 small transactions are in flight at once (expansion %i)', (expansion) => {
-  const client = new Client(expansion);
+test.each([1, 6])('256 small transactions are in flight at once (%i encoded bytes per byte)', (encodedBytesPerByte) => {
+  const client = new Client(encodedBytesPerByte);
   client.write('small', 64);
   client.readAll();
   client.write('small', 256);
@@ -65,7 +66,7 @@ test.each([1, 6])('256 small transactions are in flight at once (expansion %i)',
 test.each([
   [0, 256],
   [64, 60],
-])('after %i small results, a client that reads gets %i large ones', (smallCount, largeCount) => {
+])('after %i small results, a client that keeps reading gets all %i large results', (smallCount, largeCount) => {
   const client = new Client(1);
   client.write('small', smallCount);
   client.readAll();
@@ -75,23 +76,26 @@ test.each([
   expect(client.admission.budget.usedBytes).toBe(0);
 });
 
-test.each([1, 6])('large results after small ones stay within the budget (expansion %i)', (expansion) => {
-  const client = new Client(expansion);
-  client.write('small', 64);
-  client.readAll();
-  client.write('large', 256);
-  client.deliver();
-  expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
-  const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
-  expect(retainedBytes).toBeGreaterThan(0);
-  expect(retainedBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
-  expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
-  client.admission.close();
-  expect(client.admission.budget.usedBytes).toBe(0);
-});
+test.each([1, 6])(
+  'large results after small ones stay within the budget (%i encoded bytes per byte)',
+  (encodedBytesPerByte) => {
+    const client = new Client(encodedBytesPerByte);
+    client.write('small', 64);
+    client.readAll();
+    client.write('large', 256);
+    client.deliver();
+    expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
+    const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
+    expect(retainedBytes).toBeGreaterThan(0);
+    expect(retainedBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
+    expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
+    client.admission.close();
+    expect(client.admission.budget.usedBytes).toBe(0);
+  },
+);
 
 test.each([1, 60_000])(
-  'watches of keys of %i bytes leave memory for other connections, and free their own',
+  'watches on %i-byte keys cannot use up the shared memory budget, and release their memory when canceled',
   (keyBytes) => {
     const limits = { ...SERVER_LIMITS, clientsBytesMax: 16 * 1_048_576 };
     const budget = new MemoryBudget(limits);
@@ -110,12 +114,13 @@ test.each([1, 60_000])(
       expect([...kinds]).toEqual(['started', 'error']);
     }
     expect(budget.usedBytes).toBeLessThan(limits.clientsBytesMax / 4);
+    // Each watch is canceled twice, which must release its memory only once.
     for (const watch of [...watches, ...watches]) watch.cancel();
     expect(budget.usedBytes).toBe(0);
   },
 );
 
-test('a change for thousands of watches is delivered over several turns', async () => {
+test('a change that matches thousands of watches is delivered over several turns of the event loop', async () => {
   const service = new StoreService();
   const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
   let deliveredCount = 0;

@@ -45,6 +45,7 @@ function buildHttp1(path: string, request: unknown, count: number): Buffer {
 
 /** Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never widened. */
 function buildHttp2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
+  // Only gRPC paths contain a dot, as in `/etcdserverpb.KV/Range`.
   const contentType = path.includes('.') ? 'application/grpc' : 'application/json';
   const headers = {
     ':method': body ? 'POST' : 'GET',
@@ -88,8 +89,8 @@ function buildGrpc(path: string, request: unknown, count: number, windowBytes = 
 }
 
 /**
- * Builds four streams that each create 23,000 watches of the key that the well-behaved client writes. Their windows fit all
- * responses.
+ * Builds four streams that each create 23,000 watches on the key that the well-behaved client writes. The flow-control windows of
+ * the streams are large enough for all responses.
  */
 function buildManyWatches(): Buffer {
   const path = '/etcdserverpb.Watch/Watch';
@@ -141,14 +142,20 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ],
 ];
 
-/** Connects and sends `bytes`. HTTP/2 clients read their socket, since their windows hold the responses back; others read nothing. */
+/**
+ * Connects and sends `bytes`. An HTTP/2 client reads its socket, because its flow-control windows already hold the responses
+ * back. The other clients read nothing.
+ */
 export function startGreedyClient(port: number, bytes: Buffer): Socket {
   const socket = connect(port, '127.0.0.1').on('error', () => undefined);
   socket.write(bytes);
   return bytes.toString('latin1', 0, 3) === 'PRI' ? socket.resume() : socket;
 }
 
-/** Writes, watches and reads a large value with new connections, and fails unless each request succeeds at its first attempt. */
+/**
+ * Acts as the well-behaved client: watches a key, writes it, and reads a large value, all on new connections. Fails unless each
+ * request succeeds at its first attempt.
+ */
 export async function expectToBeServed(port: number): Promise<void> {
   const client = new GrpcClient(port);
   try {
@@ -159,7 +166,7 @@ export async function expectToBeServed(port: number): Promise<void> {
       code: 0,
     });
     await expect
-      .poll(() => watch.responses.some((answer) => getValueAtPath(answer, 'events') !== undefined))
+      .poll(() => watch.responses.some((response) => getValueAtPath(response, 'events') !== undefined))
       .toBe(true);
     const { code, responses } = await client.call('/etcdserverpb.KV/Range', GET_ONE_KEY);
     expect([code, getValueAtPath(responses[0], 'count')]).toEqual([0, '1']);

@@ -12,7 +12,10 @@ import { sendAndReadLines } from './wire.ts';
 
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;
-/** The resident memory includes garbage, and the results that each of the three replicas keeps for sessions. */
+/**
+ * The memory allowed beyond the budget. The resident memory also includes garbage, and the results that each of the three
+ * replicas caches for sessions.
+ */
 const OVERHEAD_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 

@@ -149,6 +149,7 @@ describe('pipelined requests', () => {
     const wire = await openWire(server.port);
     const watch = formatPost('watch', { create_request: { key: 'YQ==' } });
     wire.socket.write(watch + watch);
+    // Seven lines mean that the response to the first watch has begun.
     await wire.waitForLines(7);
     expect(service.openWatchCount).toBe(1);
     wire.socket.destroy();
@@ -156,7 +157,7 @@ describe('pipelined requests', () => {
     expect(service.openWatchCount).toBe(0);
   });
 
-  test('close the connection if so many wait that the server could not notice a disconnect', async () => {
+  test('close the connection if so many are queued that the server could not notice a disconnect', async () => {
     const wire = await openWire(server.port);
     wire.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
     wire.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
@@ -166,7 +167,8 @@ describe('pipelined requests', () => {
     expect(service.openWatchCount).toBe(0);
   });
 
-  test('are rejected when too many wait', async () => {
+  test('are rejected when too many are queued', async () => {
+    // The buffer has space for five of the ten requests below.
     const limits = { readBufferBytesMax: 13_900 };
     const limitedServer = await NodeServer.listen({
       host: '127.0.0.1',

@@ -18,7 +18,7 @@ function detectIdleState(writableLengthAt: (nowMs: number) => number, untilMs: n
   return undefined;
 }
 
-test('a client counts as stalled once output has waited for it for writeStallMs', () => {
+test('a client counts as stalled once it has left output unread for writeStallMs', () => {
   expect(detectIdleState((nowMs) => (nowMs < 400 ? 0 : 7), 1000)).toBe('stalled at 510');
 });
 

@@ -68,7 +68,7 @@ test.each(CLIENTS)('clients that leave %s unread stay within the budget', async 
   expect(measureLiveBytes() - baselineBytes).toBeLessThan(BUDGET_BYTES + 8 * MIB);
 });
 
-test('clients that do not read are evicted when a well-behaved one needs their memory', async () => {
+test('clients that do not read are evicted when a well-behaved client needs their memory', async () => {
   await openServer();
   const [, bytes] = CLIENTS.find(([name]) => name === 'gRPC leaders') ?? expect.fail();
   for (let i = 0; i < 12; i++) sockets.push(startGreedyClient(server.port, bytes));

@@ -45,17 +45,18 @@ test('JSON watches that waited for memory get each change once', async () => {
     expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
 });
 
-test('JSON requests that waited for memory take effect in their order', async () => {
+test('JSON requests that waited for memory take effect in the order in which they were sent', async () => {
   await openServer();
   const wire = await openWire(server.port);
   sockets.push(wire.socket);
   const reads = '{"Get":{"key":"big/10"}}\n{"Get":{"key":"k"}}\n'.repeat(10);
   wire.socket.write(['1', '2'].map((value) => `{"Set":{"key":"k","value":"${value}"}}\n${reads}`).join(''));
+  // Each response becomes one character: "-" for a write, "v" for the large value, and "1" or "2" for the value of k.
   const values = (await wire.waitForLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
   expect(values.join('')).toBe(`-${'v1'.repeat(10)}-${'v2'.repeat(10)}`);
 });
 
-test('a node that accepts no further connection is not ready', async () => {
+test('a node at its connection limit is not ready', async () => {
   await openServer({ connectionsMax: 2 });
   for (let i = 0; i < 2; i++) sockets.push((await openWire(server.port)).socket);
   await expect.poll(fetchReadiness).toBe('It is at its limit of 2 connections\n');

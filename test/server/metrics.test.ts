@@ -119,7 +119,7 @@ test('all metrics that the dashboard and alerts of etcd use exist from the start
       expect(calls.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
     expect(calls.every(([, count]) => count === 0)).toBe(true);
   }
-  // Every kind of request has its counters, too.
+  // The counters of all seven kinds of request also exist from the start.
   const kinds = [...samples.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
   expect(kinds).toHaveLength(7);
 });
@@ -133,6 +133,7 @@ async function countOpenWatches(): Promise<number> {
 test('open watches are counted as started minus handled calls', async () => {
   const watch = await openWire(server.port);
   watch.socket.write('POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}');
+  // Seven lines mean that the response to the watch has begun.
   await watch.waitForLines(7);
   expect(await countOpenWatches()).toBe(1);
   watch.socket.destroy();

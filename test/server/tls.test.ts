@@ -131,7 +131,7 @@ describe('over TLS', () => {
 describe('plain text at a TLS port', () => {
   const TLS_REQUIRED = /This port requires TLS/;
 
-  test('is rejected in the protocol of its sender, and never reaches the node', async () => {
+  test('is rejected in the protocol that the client speaks, and never reaches the node', async () => {
     const service = new FakeService();
     const port = await startServer(NODE_CERT, service);
     expect(await sendAndReadAll(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(TLS_REQUIRED);
@@ -140,6 +140,7 @@ describe('plain text at a TLS port', () => {
     const client = new GrpcClient(port);
     const call = client.open('/etcdserverpb.KV/Put');
     call.send({ key: 'YQ==' });
+    // The gRPC status code 9 is FAILED_PRECONDITION.
     expect(await call.outcome).toMatchObject({ code: 9, message: expect.stringMatching(TLS_REQUIRED) });
     client.socket.destroy();
     await expect(setAndGet(port, {})).rejects.toThrow(TLS_REQUIRED);
@@ -167,7 +168,7 @@ describe('a client rejects', () => {
 });
 
 describe('a server that requires client certificates', () => {
-  test('serves only clients whose certificate its authority has signed', async () => {
+  test('serves only clients whose certificate is signed by the configured authority', async () => {
     const service = new FakeService();
     const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, service);
     await expect(setAndGet(port, { ca: CA_CERT })).rejects.toThrow('it requires a client certificate');
@@ -206,6 +207,7 @@ test('the probe port needs no client certificate, and serves only probes', async
 
 test('a handshake that does not finish times out after lineMs', async () => {
   const port = await startServer(NODE_CERT);
+  // These are the first bytes of a TLS ClientHello.
   for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
     const startMs = performance.now();
     await sendAndReadAll(port, Buffer.from(partialHello, 'latin1'));
@@ -246,6 +248,7 @@ describe('the limits of the server apply over TLS', () => {
 test('a server can close during handshakes and with established TLS connections', async () => {
   const port = await startServer(NODE_CERT);
   const handshakingClient = await openWire(port);
+  // The client sends only the first bytes of a TLS ClientHello.
   handshakingClient.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
   const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
   await servers.pop()?.close();
@@ -300,10 +303,12 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
     );
+    // Corrupt up to three bytes. The first two stay intact, because the server detects TLS by them.
     for (let n = random.int(0, 3); n > 0; n--) bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
     const wire = await openWire(port);
     wire.socket.write(bytes);
-    // Some clients disconnect before the server responds, some while it does, and some wait to be disconnected.
+    // The client resets the connection at once (0) or when the server responds (1), half-closes it (2), or waits to be
+    // disconnected (3).
     const disconnectMode = random.int(0, 3);
     if (disconnectMode === 0) wire.socket.resetAndDestroy();
     else if (disconnectMode === 1) wire.socket.once('data', () => wire.socket.resetAndDestroy());

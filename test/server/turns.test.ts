@@ -42,7 +42,7 @@ async function startServer(overrides: Partial<ServerSettings>): Promise<NodeServ
   return server;
 }
 
-/** Sends `input`, and returns a function that gives everything received so far. */
+/** Sends `input`, and returns a function that returns everything received so far. */
 function send(socket: Socket, input: string | Buffer): () => Buffer {
   const chunks: Buffer[] = [];
   onTestFinished(() => void socket.destroy());
@@ -52,6 +52,7 @@ function send(socket: Socket, input: string | Buffer): () => Buffer {
 }
 
 function buildHttp2(frames: readonly Buffer[], windowBytes = 65_535): Buffer {
+  // Setting 4 is SETTINGS_INITIAL_WINDOW_SIZE.
   return Buffer.concat([PREFACE, buildSettings([4, windowBytes]), ...frames]);
 }
 
@@ -105,39 +106,44 @@ const READINESS_REQUESTS = Array.from(
 const WATCH_MESSAGES = '{"create_request":{"key":"YQ=="}}\n'.repeat(REQUEST_COUNT);
 const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGES.length}\r\n\r\n${WATCH_MESSAGES}`;
 
-describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', makeLongWhere(/TLS/), (transport) => {
-  test.each([
-    ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
-    ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
-    ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
-    ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
-    [
-      'one message of a native client stream',
-      buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
-      'clients',
-    ],
-    ['messages of one gateway stream', WATCH_STREAM, 'clients'],
-    [
-      'a gateway stream behind other requests',
-      `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
-      'clients',
-    ],
-  ])('%s', async (_, input, target) => {
-    const service = new FakeService();
-    const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
-    const counts = countRequestsPerTurn(service);
-    const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
-    const isSecure = transport === 'TLS' && target === 'clients';
-    send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
-    await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
-    expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
-  });
-});
+describe.each(['plain text', 'TLS'])(
+  'a burst of requests in %s is spread over many turns of the event loop',
+  makeLongWhere(/TLS/),
+  (transport) => {
+    test.each([
+      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
+      ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
+      ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
+      ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
+      [
+        'one message of a native client stream',
+        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
+        'clients',
+      ],
+      ['messages of one gateway stream', WATCH_STREAM, 'clients'],
+      [
+        'a gateway stream behind other requests',
+        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
+        'clients',
+      ],
+    ])('%s', async (_, input, target) => {
+      const service = new FakeService();
+      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
+      const counts = countRequestsPerTurn(service);
+      const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
+      const isSecure = transport === 'TLS' && target === 'clients';
+      send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
+      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
+      expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
+    });
+  },
+);
 
-test('all connections share the time of one turn, which includes the work that their tasks defer', async () => {
+test('all connections share the time limit of one turn, and the microtasks that a task queues count towards it', async () => {
   let nowMs = 0;
   const scheduler = new TurnScheduler(() => nowMs);
   const order: number[] = [];
+  // A turn may last 10 ms. The first task uses up its turn, and each later turn fits three tasks of 4 ms.
   scheduler.run(() => (nowMs += 10));
   for (let i = 0; i < 7; i++)
     scheduler.run(() => {
@@ -150,9 +156,10 @@ test('all connections share the time of one turn, which includes the work that t
   }
 });
 
-test('silent connections do not lock out a probe', async () => {
+test('idle connections cannot keep a health probe from connecting', async () => {
   const port = (await startServer({})).probePort ?? 0;
   const oldestConnection = await openWire(port);
+  // These connections exceed the limit of the probe port, which then closes its oldest connection.
   for (let i = 0; i < 70; i++) await openWire(port);
   await oldestConnection.closed;
   expect(await (await fetch(`http://${HOST}:${port}/livez`)).text()).toBe('ok\n');
@@ -245,6 +252,7 @@ describe('a request does not time out while its remaining bytes wait for their t
     const heldTasks: (() => void)[] = [];
     const runSpy = vi.spyOn(TurnScheduler.prototype, 'run');
     onTestFinished(() => runSpy.mockRestore());
+    // Run the first task at once, and hold the later ones back as if the server were busy.
     runSpy.mockImplementationOnce((task) => task()).mockImplementation((task) => void heldTasks.push(task));
     send(connect(server.port, HOST), input);
     await expect.poll(() => heldTasks.length).toBe(1);

@@ -20,9 +20,12 @@ async function openServer(limits: Partial<ServerLimits>): Promise<void> {
 afterEach(() => server.close());
 
 const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
-const SETTINGS = '\0\0\0\u0004\0\0\0\0\0';
+const EMPTY_SETTINGS_FRAME = '\0\0\0\u0004\0\0\0\0\0';
 
-/** Builds an HTTP/2 frame on the first stream, as a Latin-1 string. */
+/**
+ * Builds an HTTP/2 frame on the first stream, as a Latin-1 string. The types used here are DATA (0), HEADERS (1) and CONTINUATION
+ * (9). The flags are END_STREAM (1) and END_HEADERS (4).
+ */
 function buildFrame(type: number, flags: number, payload: string): string {
   const prefix = Buffer.alloc(9);
   prefix.writeUIntBE(payload.length, 0, 3);
@@ -42,7 +45,7 @@ function buildHeaders(path: string, extraHeaders: Readonly<Record<string, string
     ...extraHeaders,
   };
   const bytes = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
-  return PREFACE + SETTINGS + buildFrame(1, 4, Buffer.from(bytes).toString('latin1'));
+  return PREFACE + EMPTY_SETTINGS_FRAME + buildFrame(1, 4, Buffer.from(bytes).toString('latin1'));
 }
 
 const GRPC_HEADERS = { 'content-type': 'application/grpc' };
@@ -61,8 +64,13 @@ const PARTIAL_REQUESTS: readonly PartialRequest[] = [
   ['a message in an HTTP/1.1 stream', `POST /v3/watch ${CHUNKED_HTTP1}6\r\n{"key"\r\n`, '1\r\n \r\n', /408 Request/],
   ['the preface of HTTP/2', PREFACE.slice(0, 20), '', undefined],
   ['the settings of HTTP/2', PREFACE, '', undefined],
-  ['a frame of HTTP/2', `${PREFACE}${SETTINGS}\0\0\u0008\u0006`, '', undefined],
-  ['an HTTP/2 header block', `${PREFACE}${SETTINGS}${buildFrame(1, 0, '')}`, buildFrame(9, 0, ''), undefined],
+  ['a frame of HTTP/2', `${PREFACE}${EMPTY_SETTINGS_FRAME}\0\0\u0008\u0006`, '', undefined],
+  [
+    'an HTTP/2 header block',
+    `${PREFACE}${EMPTY_SETTINGS_FRAME}${buildFrame(1, 0, '')}`,
+    buildFrame(9, 0, ''),
+    undefined,
+  ],
   ['an HTTP/2 body', buildHeaders('/v3/kv/put') + buildFrame(0, 0, '{"key"'), buildFrame(0, 0, ' '), /did not arrive/],
   [
     'a message in an HTTP/2 stream',
@@ -160,6 +168,7 @@ describe('the memory budget of all clients', () => {
     const openStream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
     const wires = await sendPartialRequests(18);
     await expect.poll(putOverHttp).toBe(503);
+    // The gRPC status code 8 is RESOURCE_EXHAUSTED.
     expect(await client.call('/etcdserverpb.KV/Put', put)).toMatchObject({
       code: 8,
       message: 'etcdserver: too many requests of all clients',
@@ -175,6 +184,7 @@ describe('the memory budget of all clients', () => {
     // Completing the partial requests frees their memory.
     for (const [i, wire] of wires.entries())
       wire.socket.write(['"}}\n', '"}', buildFrame(0, 1, '"}')][i % 3] ?? '', 'latin1');
+    // The writes are the 18 completed requests and the lease renewal.
     await expect.poll(() => service.requests.filter(({ kind }) => kind === 'write').length).toBe(19);
     await expect.poll(putOverHttp).toBe(200);
     for (const wire of wires) wire.socket.destroy();

@@ -6,10 +6,10 @@
  *   Put token=x {key: "a"}     with a header field
  *   head Status {}             shows the revision in the header of the response, and nothing else
  *   Watch {create_request: …}  a message on the script's stream of this method
- *   hear 2 · hear 3 events     waits for that many more responses of the last stream, or for that many events
+ *   hear 2 · hear 3 events     waits for that many more responses on the last stream, or for that many events
  *   begin A Lock {name: …}     a named call that runs in the background
- *   end A · cancel A           waits for its response; cancels it
- *   until 2 {key: "a"}         repeats a range until it has that many keys
+ *   end A · cancel A           `end` waits for the response of that call, and `cancel` cancels the call
+ *   until 2 {key: "a"}         repeats a range request until it returns that many keys
  *
  * placeholders.ts describes the placeholders for revisions and leases. A response is shown after the revision in its header.
  * `"x*1000"` stands for a thousand x's.
@@ -134,7 +134,9 @@ export class CallScript {
     return [...(hasFragments ? ['in fragments'] : []), ...lines].join('\n');
   }
 
-  /** Parses a request as a script writes it. */
+  /**
+   * Parses a request in the syntax of the scripts. Field names and placeholders are quoted first, which turns the text into JSON.
+   */
   #parseRequest(text: string): unknown {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
     return JSON.parse(json, (name, value: unknown) => {

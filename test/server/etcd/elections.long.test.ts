@@ -49,6 +49,7 @@ class FailoverClient {
         client.makeUnaryRequest(path, encode, decode, request, (callError, value) => resolve([callError, value]));
       });
       if (error === null) return response;
+      // Only the gRPC status code 14 (UNAVAILABLE) causes a failover.
       if (getValueAtPath(error, 'code') !== 14 || performance.now() > endMs) throw error;
       this.#nodeIndex += 1;
       await new Promise((resolve) => void setTimeout(resolve, 20));
@@ -60,7 +61,7 @@ class FailoverClient {
   }
 }
 
-test('only one client at a time holds a lock, at any node and while the leader dies', async () => {
+test('only one client at a time holds a lock, even if the clients use different nodes and the leader crashes', async () => {
   const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
   const addresses = cluster.nodes.map(({ client }) => client);
   const holders: number[] = [];

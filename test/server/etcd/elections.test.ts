@@ -1,4 +1,8 @@
-/** Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with etcd's. */
+/**
+ * Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with etcd's.
+ *
+ * The gRPC status codes in this file are OK (0), UNKNOWN (2), DEADLINE_EXCEEDED (4) and UNAVAILABLE (14).
+ */
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
@@ -47,6 +51,7 @@ async function waitUntil(condition: () => boolean): Promise<void> {
 }
 
 describe('a client that waits for a lock', () => {
+  // In each test, the client with lease 7 holds the lock at first.
   beforeEach(() => startWaiting(7));
 
   test('leaves the queue when its call times out', async () => {
@@ -85,19 +90,20 @@ describe('a client that waits for a lock', () => {
     await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
-  test('keeps its position if it repeats the request with the same lease before it cancels', async () => {
-    const first = await startWaiting(8);
-    const second = client.open(LOCK);
-    second.send({ name: b64('l'), lease: 8 });
+  test('keeps its position in the queue if it sends a second request with the same lease and then cancels the first', async () => {
+    const firstCall = await startWaiting(8);
+    const secondCall = client.open(LOCK);
+    secondCall.send({ name: b64('l'), lease: 8 });
     await waitUntil(() => service.machine.store.revision === 4);
-    first.stream.reset(8);
+    // The HTTP/2 error code 8 is CANCEL.
+    firstCall.stream.reset(8);
     await client.call(UNLOCK, { key: b64('l/7') });
-    await waitUntil(() => second.responses.length > 0);
-    expect(second.responses).toMatchObject([{ key: b64('l/8') }]);
+    await waitUntil(() => secondCall.responses.length > 0);
+    expect(secondCall.responses).toMatchObject([{ key: b64('l/8') }]);
     expect(service.machine.get('l/8')).toBe('');
   });
 
-  test('keeps a lock that it holds when it requests that lock again and cancels', async () => {
+  test('keeps a lock that it already holds if it requests that lock again and cancels the request', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (reply) => void heldReplies.push(reply);
     const otherClient = new GrpcClient(server.port);
@@ -117,7 +123,7 @@ describe('a client that waits for a lock', () => {
     expect(await call.outcome).toMatchObject({ code: 2, message: 'mutex: session is expired' });
   });
 
-  test('gets a lease if it has none', async () => {
+  test('is granted a new lease if its request names none', async () => {
     const call = client.open(LOCK);
     call.send({ name: b64('l') });
     await client.call(UNLOCK, { key: b64('l/7') });
@@ -145,23 +151,27 @@ describe('a client that waits for a lock', () => {
     await closed;
   });
 
-  test('blocks no other client, however many wait, and causes no requests until its turn', LONG, async () => {
-    const count = 300; // This exceeds the in-flight limit of a connection.
-    for (let id = 100; id < 100 + count; id++) service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
-    const calls = Array.from({ length: count }, (_, i) => {
-      const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
-      call.send({ name: b64('l'), lease: 100 + i });
-      return call;
-    });
-    // The first client gets the lock with one request. Each other client also looks up its predecessor once.
-    await waitUntil(() => service.requests.length === 1 + 2 * count);
-    await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
-    expect(service.requests).toHaveLength(2 + 2 * count);
-    await client.call(UNLOCK, { key: b64('l/7') });
-    expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
-    // The two new requests are the unlock and one lookup by the next client.
-    expect(service.requests).toHaveLength(4 + 2 * count);
-  });
+  test(
+    'blocks no other client, however many clients wait, and causes no further requests until it is first in the queue',
+    LONG,
+    async () => {
+      const count = 300; // This exceeds the in-flight limit of a connection.
+      for (let id = 100; id < 100 + count; id++) service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
+      const calls = Array.from({ length: count }, (_, i) => {
+        const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
+        call.send({ name: b64('l'), lease: 100 + i });
+        return call;
+      });
+      // The first client gets the lock with one request. Each other client also looks up its predecessor once.
+      await waitUntil(() => service.requests.length === 1 + 2 * count);
+      await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
+      expect(service.requests).toHaveLength(2 + 2 * count);
+      await client.call(UNLOCK, { key: b64('l/7') });
+      expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
+      // The two new requests are the unlock and one lookup by the next client.
+      expect(service.requests).toHaveLength(4 + 2 * count);
+    },
+  );
 });
 
 /** Returns the values that an observer has received. */

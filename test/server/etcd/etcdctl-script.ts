@@ -2,17 +2,17 @@
  * The language of the scripts below scripts/etcdctl: commands of `etcdctl`, and what it prints.
  *
  *   put a 1 · -w json get a      any command. Arguments with spaces are JSON strings
- *   on 2 get a                   at the second node
- *   --endpoints ~1,~3 get a      at any of these nodes
- *   move-leader FOLLOWER         a follower; LEADER is the node that was leader when the block began
+ *   on 2 get a                   runs the command at the second node
+ *   --endpoints ~1,~3 get a      runs the command at any of these nodes
+ *   move-leader FOLLOWER         FOLLOWER and LEADER stand for nodes with these roles at the start of the block
  *   put a <x*1000                with standard input: a thousand x's
  *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
  *   set a=1 b=2                  sequential puts whose output is ignored
  *   begin A watch a              a named command that runs in the background
  *   say A progress               writes a line to its standard input
- *   until A PATTERN              waits until it has printed this
+ *   until A PATTERN              waits until the command has printed a match of the pattern
  *   seen A · end A · stop A      `seen` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
- *   wait PATTERN get a           repeats a command until it prints this
+ *   wait PATTERN get a           repeats a command until it prints a match of the pattern
  *
  * Each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
  * values are shown as text, and headers show only the revision.
@@ -36,7 +36,7 @@ function findEtcdctlProblem(): string | undefined {
   if (version?.startsWith('3.4.') === true) return undefined;
   const problem =
     version === undefined ? 'it is not installed' : `it is ${version}, but the scripts expect the output of 3.4`;
-  return `${problem}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
+  return `${problem}. "micromamba create -n etcd -c conda-forge etcd" installs 3.4, as does the package "etcd-client" of Debian 12`;
 }
 
 /** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the default node. */
@@ -198,6 +198,7 @@ export class EtcdctlScript {
       : this.#placeholders.formatValue(message);
   }
 
+  /** Replaces the parts of an output line that vary between runs with placeholders. */
   #formatLine(line: string): string {
     if (/^[[{]/.test(line)) return this.#formatJson(line);
     if (/^"(?:ClusterID|MemberID|RaftTerm)"/.test(line)) return '';

@@ -50,16 +50,17 @@ test.each([
   ['readiness', ['SERVING', 'NOT_SERVING', 'NOT_SERVING']],
   ['liveness', ['SERVING', 'SERVING', 'NOT_SERVING']],
 ])('the service "%s" reports whether a node is healthy, lags or has failed', async (name, expected) => {
-  const states: unknown[] = [];
-  for (const change of [() => undefined, makeNodeLag, makeNodeFail]) {
-    change();
+  const statuses: unknown[] = [];
+  for (const changeHealth of [() => undefined, makeNodeLag, makeNodeFail]) {
+    changeHealth();
     const { responses } = await client.call(CHECK, { service: name });
-    states.push(...responses);
+    statuses.push(...responses);
   }
-  expect(states).toEqual(expected.map((status) => ({ status })));
+  expect(statuses).toEqual(expected.map((status) => ({ status })));
 });
 
 test('an unknown service is reported by both Check and Watch', async () => {
+  // The gRPC status code 5 is NOT_FOUND.
   expect(await client.call(CHECK, { service: 'x' })).toMatchObject({ code: 5, message: 'unknown service' });
   const call = client.open(WATCH);
   call.send({ service: 'x' });
@@ -73,6 +74,7 @@ test('watchers receive each change once, and share one check of the node', async
   for (const call of calls) expect(await waitForStatuses(call, 1)).toEqual([{ status: 'SERVING' }]);
   const countBefore = service.requests.length;
   vi.advanceTimersByTime(2000);
+  // The server checks the node once per second, however many watchers there are.
   expect(service.requests).toHaveLength(countBefore + 2);
   makeNodeLag();
   vi.advanceTimersByTime(2000);

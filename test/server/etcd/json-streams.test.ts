@@ -62,6 +62,7 @@ describe.each([
     for (let count = 1; count <= 3; count++) {
       body.write('{"ID":5}\n');
       await expect.poll(lines).toHaveLength(count);
+      // The pause is longer than the 200 ms that the server allows for an incomplete request.
       await new Promise((resolve) => void setTimeout(resolve, 350));
     }
     expect(lines().filter((line) => RENEWAL_RESPONSE.test(line))).toHaveLength(3);

@@ -45,9 +45,10 @@ describe('responses', () => {
     expect(responses[0]).not.toHaveProperty('more');
     const kvs = getValueAtPath(responses[0], 'kvs');
     const lengths = Array.isArray(kvs) ? kvs.map((keyValue) => String(getValueAtPath(keyValue, 'value')).length) : [];
+    // Base64 encodes three bytes as four characters. The later write to k10 is not visible.
     expect(lengths).toEqual(Array.from({ length: 50 }, () => Math.ceil(MIB / 3) * 4));
-    const limited = await client.call('/etcdserverpb.KV/Range', { ...range, limit: 20, keys_only: false });
-    expect(limited.responses).toMatchObject([{ more: true, count: '50' }]);
+    const limitedOutcome = await client.call('/etcdserverpb.KV/Range', { ...range, limit: 20, keys_only: false });
+    expect(limitedOutcome.responses).toMatchObject([{ more: true, count: '50' }]);
   });
 
   test('a list that is too large for one reply of the node also arrives complete through the gateway', async () => {
@@ -101,6 +102,7 @@ describe('timeouts', () => {
     call.send({ ID: 1 });
     while (call.responses.length === 0) await tick();
     service.leader = 0;
+    // The gRPC status code 14 is UNAVAILABLE.
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
   });
 });

@@ -1,4 +1,9 @@
-/** Tests the limits on the memory and time that gRPC clients can cost a node, and on the size of messages. */
+/**
+ * Tests the limits on the memory and time that gRPC clients can cost a node, and on the size of messages.
+ *
+ * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8) and
+ * UNAVAILABLE (14).
+ */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
@@ -57,7 +62,7 @@ describe('admission control', () => {
     // A request that is canceled before it begins is skipped.
     for (const i of [5, 0, 1]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6]);
-    // The client does not read.
+    // Responses fill the write buffer, so no further request is admitted until `poll()` finds that the client has read them.
     expect([2, 2, 2].map((count) => controller.reserve(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toHaveLength(6);
@@ -83,7 +88,7 @@ describe('admission control', () => {
     expect(count).toBe(20_000);
   });
 
-  test('holds chunks of requests up to a limit, including small chunks', () => {
+  test('limits the memory for chunks of incomplete requests, and counts an overhead for each chunk', () => {
     const admission = createAdmission();
     const heldBytes = admission.reserve(700) ?? expect.fail();
     expect(admission.reserve(100)).toBeUndefined();
@@ -97,6 +102,7 @@ describe('admission control', () => {
     const collectGarbage = runInNewContext('gc') as () => void;
     const count = 50_000;
     const splitter = new MessageSplitter(MIB, () => expect.fail('The message must stay incomplete'));
+    // This gRPC prefix announces a message of 65,536 bytes, which is more than the test sends.
     splitter.push(Uint8Array.of(0, 0, 1, 0, 0));
     collectGarbage();
     const baselineBytes = process.memoryUsage().heapUsed;
@@ -108,7 +114,7 @@ describe('admission control', () => {
   });
 });
 
-/** Whether a watch has not received the third revision yet. */
+/** Whether the last response of a watch is from before revision 3. */
 function isBehind({ responses }: Call): boolean {
   return Number(getValueAtPath(getValueAtPath(responses.at(-1), 'header'), 'revision')) < 3;
 }
@@ -166,6 +172,7 @@ describe('requests', () => {
 
   test('half-sent requests are kept up to a limit, and then rejected', async () => {
     const partialMessage = Buffer.alloc(MIB);
+    // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
     partialMessage.writeUInt32BE(2 * MIB - 8, 1);
     const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const greedyClient = new GrpcClient(lenientServer.port);

@@ -1,4 +1,9 @@
-/** Every method of etcd's API gives the same response over gRPC and through the JSON gateway. */
+/**
+ * Every method of etcd's API gives the same response over gRPC and through the JSON gateway.
+ *
+ * The gRPC status codes in this file are OK (0), UNKNOWN (2), INVALID_ARGUMENT (3), NOT_FOUND (5), RESOURCE_EXHAUSTED (8),
+ * FAILED_PRECONDITION (9), OUT_OF_RANGE (11), UNIMPLEMENTED (12) and UNAVAILABLE (14).
+ */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
@@ -36,6 +41,7 @@ afterEach(async () => {
 });
 
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+/** The numeric id that the server derives from the cluster name "test". */
 const CLUSTER_ID = '18007334074686647077';
 const header = (revision = 3): object => ({
   cluster_id: CLUSTER_ID,
@@ -310,7 +316,7 @@ describe('LeaseKeepAlive', () => {
 });
 
 describe('data that only native clients can create', () => {
-  test('the empty key is in no range, and survives the deletion of all keys', async () => {
+  test('the empty key is not part of any range of the etcd API, and survives the deletion of all keys', async () => {
     service.apply(createPut('', 'own'));
     const everything = { key: b64('\0'), range_end: b64('\0') };
     expect(await client.call('/etcdserverpb.KV/Range', everything)).toMatchObject({

@@ -88,7 +88,7 @@ export async function callMethod(client: GrpcClient, method: string, request: un
 }
 
 export function asFields(message: unknown): Fields {
-  assert(typeof message === 'object' && message !== null, 'A message');
+  assert(typeof message === 'object' && message !== null, 'Expected a message object');
   return { ...message };
 }
 

@@ -123,6 +123,7 @@ test('a store is restored from the database file of a stopped etcd', needsEtcd, 
   const restoredClient = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
   const response = asFields(await callMethod(restoredClient, 'Range', ALL_KEYS));
   expect(response['kvs']).toEqual(kvs);
+  // The first revision of a restored store is derived from the clock, and stays below 10^14 until the year 2056.
   expect(Number(asFields(response['header'])['revision'])).toBeLessThan(1e14);
   restoredClient.close();
   await cluster.stop();

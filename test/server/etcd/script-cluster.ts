@@ -11,7 +11,7 @@ import { defined } from '../../../src/lib/assert.ts';
 
 const etcdPorts = process.env['ETCD_PORTS']?.split(',').map(Number);
 
-/** The nodes at which scripts are run. A second follower would do the same as the first. */
+/** The roles of the nodes at which scripts are run. One follower is enough, because all followers behave alike. */
 export const ROLES: readonly Role[] = etcdPorts === undefined ? ['leader', 'follower'] : ['leader'];
 
 type Role = 'leader' | 'follower';

@@ -12,7 +12,8 @@ const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 const PART = new Uint8Array(100_000).fill(120);
 
 /**
- * A backup that produces a given number of parts after a delay. With `shouldFail`, it returns an error instead of the last part.
+ * A backup that produces a given number of parts. The first call of `next()` returns nothing, as if the backup were not ready
+ * yet. With `shouldFail`, it returns an error instead of the last part.
  */
 class FakeBackup implements Backup {
   sentCount = 0;
@@ -91,6 +92,7 @@ test('sends the same snapshot through the gateway, one line for each part', asyn
   expect(lines.map((line) => JSON.parse(line))).toMatchObject([
     { result: { remaining_bytes: '100000' } },
     { result: { blob: Buffer.from(PART).toString('base64') } },
+    // A SHA-256 hash has 44 characters in base64.
     { result: { blob: expect.stringMatching(/^.{44}$/) } },
   ]);
 });
@@ -110,6 +112,7 @@ test('produces no further parts while the client reads nothing', async () => {
   const call = client.open(SNAPSHOT_PATH);
   call.stream.pause();
   call.send({});
+  // The parts fill the flow-control window of the stream, and the server buffers 1 MiB more.
   const expectedCount = Math.ceil((STREAM_WINDOW_BYTES + 1_048_576) / PART.length);
   await expect.poll(() => backup.sentCount).toBe(expectedCount);
   await new Promise((resolve) => void setTimeout(resolve, 50));

@@ -79,7 +79,7 @@ class Store implements NodeService {
 
   runTurn(): void {
     this.#watches.advance(0);
-    // These tests have no event loop, in which admission control would measure the unsent bytes.
+    // These tests run without an event loop, so they poll admission control by hand to make it measure the unsent bytes.
     for (const admission of this.controllers) admission.poll();
   }
 
@@ -112,7 +112,10 @@ class Client implements Output<Response> {
   readonly timeoutMs = undefined;
   readonly responses: Response[] = [];
   readonly stream: WatchStream;
-  /** Each sent byte counts as this many unsent bytes until it is read. With 0, the client reads at once. */
+  /**
+   * Each sent byte counts as this many unsent bytes until the client reads it, so a large factor fills the buffer quickly. With
+   * 0, the client reads at once.
+   */
   unsentBytesFactor = 0;
   unsentBytes = 0;
   maxUnsentBytes = 0;
@@ -200,6 +203,7 @@ function findPrematureProgress(
   return responses.flatMap(({ watch_id: id, header, events, created, canceled }) => {
     if (created) receivedCounts.set(id, 0);
     else if (canceled) receivedCounts.delete(id);
+    // A response with the watch id -1 is a progress notification for all watches of the stream.
     else if (id !== -1) receivedCounts.set(id, (receivedCounts.get(id) ?? 0) + events.length);
     if (created || canceled) return [];
     const reportedRevision = header?.revision ?? 0;
@@ -227,6 +231,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
       model.apply(operation);
       if (random.chance(0.1)) {
         const startRevision = random.chance(0.3) ? 0 : random.int(1, model.revision + 10);
+        // Filter 0 is NOPUT and filter 1 is NODELETE.
         const filters = random.chance(0.7) ? [] : [random.int(0, 1)];
         const create = {
           key: '\0',
@@ -301,9 +306,10 @@ describe('a client that reads nothing', () => {
     }
     expect(fastClient.listEvents(0)).toHaveLength(50);
     expect(client.maxUnsentBytes).toBeLessThan(1.2 * MIB);
-    // Each watch has received one more batch of changes than it could send.
+    // The fast client accounts for 50 deliveries. The 20 watches of the slow client get a few batches that they can send, and
+    // then one more batch each.
     expect(store.deliveryCount).toBeLessThan(50 + 20 + 20);
-    // After the client reads a little, the server reads no more from the store than the client may leave unread.
+    // After the client has read once, the server fetches only as many changes from the store as fit into the client's buffer.
     const previousCount = store.deliveryCount;
     client.read();
     store.runUntilIdle();
@@ -350,7 +356,10 @@ describe('a client that reads nothing', () => {
   });
 });
 
-/** Deletes 20 values of 1 MiB in one revision, while watches ask for the previous values. */
+/**
+ * Deletes 20 values of 1 MiB in one revision, and then writes one more key. Returns the responses of a watch that asks for the
+ * previous values, and the events of a second watch that does not.
+ */
 function deleteLargeValues(create: CreateOptions): {
   readonly responses: readonly Response[];
   readonly otherWatchEvents: readonly string[];
@@ -390,14 +399,14 @@ describe('a revision that exceeds the usual size of a response', () => {
  */
 function receiveLikeGoClient(responses: readonly Response[]): ReadonlyMap<number, readonly string[]> {
   const eventsByWatch = new Map<number, string[]>();
-  let partial: { readonly id: number; readonly events: string[] } | undefined;
+  let partialResponse: { readonly id: number; readonly events: string[] } | undefined;
   for (const { watch_id: id, events, created, canceled, fragment } of responses) {
     const keys = events.map((event) => `${event?.kv?.key}@${event?.kv?.mod_revision}`);
-    if (partial === undefined || created || canceled) partial = { id, events: keys };
-    else if (partial.id === id) partial.events.push(...keys);
-    if (fragment || partial.id !== id) continue;
-    eventsByWatch.set(id, [...(eventsByWatch.get(id) ?? []), ...partial.events]);
-    partial = undefined;
+    if (partialResponse === undefined || created || canceled) partialResponse = { id, events: keys };
+    else if (partialResponse.id === id) partialResponse.events.push(...keys);
+    if (fragment || partialResponse.id !== id) continue;
+    eventsByWatch.set(id, [...(eventsByWatch.get(id) ?? []), ...partialResponse.events]);
+    partialResponse = undefined;
   }
   return eventsByWatch;
 }

@@ -203,12 +203,12 @@ describe('parseJson()', () => {
     for (let round = 0; round < rounds; round++) {
       let text = JSON.stringify(generateValue(random, 0));
       if (random.chance(0.5)) text = corruptText(text, random);
-      const ours = tryParse(() => parseJson(text));
-      const theirs = tryParse(() => JSON.parse(text) as unknown);
-      if (theirs === undefined) expect(ours, text).toBeUndefined();
+      const ourResult = tryParse(() => parseJson(text));
+      const builtInResult = tryParse(() => JSON.parse(text) as unknown);
+      if (builtInResult === undefined) expect(ourResult, text).toBeUndefined();
       // Our parser is stricter only about duplicates, surrogates, number ranges and sizes.
-      else if (ours !== undefined) expect(ours.value, text).toEqual(theirs.value);
-      if (ours !== undefined) acceptedCount += 1;
+      else if (ourResult !== undefined) expect(ourResult.value, text).toEqual(builtInResult.value);
+      if (ourResult !== undefined) acceptedCount += 1;
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 2);
   });
@@ -254,7 +254,7 @@ function corruptText(text: string, random: Random): string {
   return text.slice(0, from) + insert + text.slice(from + random.int(0, 2));
 }
 
-describe('decodeRequest() decodes membership changes', () => {
+describe('decodeRequest() decodes membership changes and other administrative requests', () => {
   test.each([
     [
       '{"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}',

@@ -305,7 +305,7 @@ class FastReader extends Socket {
   }
 }
 
-test('json lines: a long reply yields the thread between its chunks, however fast it is read', async () => {
+test('json lines: a long reply yields to the event loop between its chunks, however fast it is read', async () => {
   service.data.set('k', new Uint8Array(1_048_576));
   const socket = new FastReader();
   const host = {
@@ -325,24 +325,28 @@ test('json lines: a long reply yields the thread between its chunks, however fas
     await new Promise(setImmediate);
     counts.push(socket.chunkSizes.length);
   }
+  // The value has 1.4 MB in base64, which makes six chunks of at most 256 KiB. One chunk is written per turn of the event loop.
   expect(counts).toEqual([1, 2, 3, 4, 5, 6, 6, 6]);
   expect(Math.max(...socket.chunkSizes)).toBe(262_144);
   connection.destroy();
 });
 
-describe('json lines: lines', () => {
+describe('json lines: framing and pipelining', () => {
   test.each([
-    ['itself', 'v', 1],
+    ['one byte of ASCII', 'v', 1],
     ['two bytes of UTF-8', 'ü', 2],
-    ['an escape for each character', '\\u0041', 1],
+    ['an escape for one byte', '\\u0041', 1],
     ['an escape for two bytes', '\\u00fc', 2],
-    ['an escape for a byte of an emoji', '\\ud83d\\ude00', 4],
-  ])('a key and a value at their limits are accepted, with each character as %s', async (_, spelling, bytes) => {
-    const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
-    const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
-    const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
-    expect(reply).toContain('"status":"ok"');
-  });
+    ['two escapes for the four bytes of an emoji', '\\ud83d\\ude00', 4],
+  ])(
+    'a key and a value at their size limits are accepted, with each character written as %s',
+    async (_, spelling, bytes) => {
+      const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
+      const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
+      const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
+      expect(reply).toContain('"status":"ok"');
+    },
+  );
 
   test('CR LF ends a line, and blank lines are ignored', async () => {
     expect(await sendAndReadLines(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2)).toEqual([

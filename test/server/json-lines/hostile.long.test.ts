@@ -54,6 +54,7 @@ function measureGrowthMib(): number {
 }
 
 const reportLines: string[] = [];
+/** The tests send this request where the server must not execute it. After each test, the key must not exist. */
 const SMUGGLED_SET = '{"Set":{"key":"smuggled","value":"1"}}\n';
 
 let service: FakeService;
@@ -303,20 +304,21 @@ describe('hostile: timeouts', () => {
     await openServer({ idleMs: 150 });
     const heldResponses: (() => void)[] = [];
     service.deliver = (send, request) => (request.kind === 'status' ? heldResponses.push(send) : send());
-    const busy = await openWire(server.port);
-    busy.socket.write('"Status"\n');
-    const idle = await openWire(server.port);
-    expect(await idle.closed).toBe('');
+    const busyWire = await openWire(server.port);
+    busyWire.socket.write('"Status"\n');
+    const idleWire = await openWire(server.port);
+    expect(await idleWire.closed).toBe('');
     await new Promise((resolve) => setTimeout(resolve, 200));
     heldResponses[0]?.();
-    expect(await busy.waitForLines(1)).toHaveLength(1);
-    busy.socket.destroy();
+    expect(await busyWire.waitForLines(1)).toHaveLength(1);
+    busyWire.socket.destroy();
   });
 
   test('a pause of the server thread does not count against the timeouts of clients', async () => {
     const wire = await openWire(server.port);
     wire.socket.write('"OpenSession"\n{"Get":');
     await wire.waitForLines(1);
+    // Block the thread, which the server shares with this test, for twice the timeout of an incomplete line.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
     wire.socket.write('{"key":"a"}}\n');
     expect(await wire.waitForLines(2)).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
@@ -334,7 +336,7 @@ describe('hostile: timeouts', () => {
 });
 
 describe('hostile: connections', () => {
-  test('of 2,000 connections 1,024 are served and the rest rejected or reset, and later ones are accepted', async () => {
+  test('of 2,000 connections, 1,024 are served and the rest are rejected or reset, and later connections are accepted again', async () => {
     const sockets: Socket[] = [];
     let connectedCount = 0;
     let closedCount = 0;
@@ -372,9 +374,9 @@ describe('hostile: connections', () => {
 
   test('a client over the connection limit gets an error, and its requests are not executed', async () => {
     await openServer({ connectionsMax: 1 });
-    const first = await openWire(server.port);
+    const firstWire = await openWire(server.port);
     expect(await sendAndReadAll(server.port, SMUGGLED_SET)).toContain('"code":"overloaded"');
-    first.socket.destroy();
+    firstWire.socket.destroy();
     while (server.connectionCount > 0) await yieldToEventLoop();
   });
 
@@ -394,18 +396,18 @@ describe('hostile: connections', () => {
 describe('hostile: pipelining', () => {
   test('10,000 requests that complete out of order get their responses in order, with at most 256 in flight', async () => {
     const random = new Random(7);
-    let inFlight = 0;
+    let inFlightCount = 0;
     let inFlightMax = 0;
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => {
-      inFlight += 1;
-      inFlightMax = Math.max(inFlightMax, inFlight);
+      inFlightCount += 1;
+      inFlightMax = Math.max(inFlightMax, inFlightCount);
       heldResponses.push(send);
-      if (heldResponses.length === 1) setImmediate(release);
+      if (heldResponses.length === 1) setImmediate(releaseInRandomOrder);
     };
-    const release = (): void => {
+    const releaseInRandomOrder = (): void => {
       while (heldResponses.length > 0) {
-        inFlight -= 1;
+        inFlightCount -= 1;
         const [send] = heldResponses.splice(random.int(0, heldResponses.length - 1), 1);
         send?.();
       }

@@ -36,7 +36,7 @@ test('Set with ttl_ms makes the key expire', async () => {
   await expect.poll(() => sendRequests({ Get: { key: 'brief' } })).toEqual([notFound]);
 });
 
-test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL', async () => {
+test('Cas with ttl_ms makes the key expire, and Cas without ttl_ms keeps the TTL of the key', async () => {
   const [key, ttl_ms] = ['swapped', 60_000];
   const compareFailed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
   const base64Cas = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
@@ -100,7 +100,7 @@ test('Txn works in base64 and in a session', async () => {
   expect(second).toEqual(first);
 });
 
-test('Lock admits one holder, whose token renews and releases it, and is shared with the JS API', async () => {
+test('Lock admits one holder, who renews and releases the lock with a token, and the JS API sees the same lock', async () => {
   const lock = { name: 'job', ttl_ms: 60_000 };
   const [lockResponse, rejection] = await sendRequests({ Lock: lock }, { Lock: lock });
   const { token } = Object(lockResponse);
@@ -127,9 +127,9 @@ test('Watch sends one line per change, even after a half-close, and starts at th
   const client = cluster.client();
   const wire = await openWire(port, { allowHalfOpen: true });
   wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
-  const [, first = ''] = await wire.waitForLines(2);
-  const { revision } = JSON.parse(first);
-  expect(JSON.parse(first)).toEqual({ status: 'ok', revision: anyNumber });
+  const [, startLine = ''] = await wire.waitForLines(2);
+  const { revision } = JSON.parse(startLine);
+  expect(JSON.parse(startLine)).toEqual({ status: 'ok', revision: anyNumber });
   await client.set('w/a', '1');
   await client.set('other', '1');
   await client.set('w/b', Uint8Array.of(0xff));

@@ -151,6 +151,7 @@ describe('a call is rejected without executing any of its requests', () => {
 });
 
 describe('a call ends, and its further input is ignored,', () => {
+  // A gRPC prefix that announces 20,000 bytes, followed by 5,000 items of 4 bytes each.
   const tooManyItems = Buffer.concat([Buffer.of(0, 0, 0, 0x4e, 0x20), Buffer.from('0a022200'.repeat(5_000), 'hex')]);
 
   test.each<[string, Uint8Array]>([
@@ -164,12 +165,14 @@ describe('a call ends, and its further input is ignored,', () => {
     const call = (await startServerAndConnect()).startCall('test');
     call.stream.write(bytes);
     call.sendRequest(PUT);
+    // The gRPC status code 8 is RESOURCE_EXHAUSTED.
     expect(await call.waitForEnd()).toMatchObject({ code: 8, message: expect.stringContaining('essage') });
     expect(service.requests).toEqual([]);
   });
 
   test('if a message stays incomplete', async () => {
     const call = (await startServerAndConnect()).startCall('test');
+    // The gRPC prefix announces nine bytes, but only one follows.
     call.stream.write(Uint8Array.of(0, 0, 0, 0, 9, 0x0a));
     expect(await call.waitForEnd()).toEqual({
       code: 8,
@@ -199,8 +202,8 @@ describe('a call ends, and its further input is ignored,', () => {
   });
 });
 
-describe('the server bounds the memory of a client', () => {
-  test('with requests that get no response', async () => {
+describe('the server bounds the memory of a client that sends', () => {
+  test('requests that get no response', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
@@ -213,7 +216,7 @@ describe('the server bounds the memory of a client', () => {
     await waitUntil(() => call.receivedItems.length === 500);
   });
 
-  test('with a message that cannot be read to its end until earlier requests complete', async () => {
+  test('a message that cannot be read to its end until earlier requests complete', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 1 })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
@@ -221,6 +224,7 @@ describe('the server bounds the memory of a client', () => {
     const largePut = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.sendRequest(largePut);
     await waitUntil(() => heldResponses.length === 1);
+    // The wait for the server is longer than the timeout of an incomplete message, and must not end the call.
     await waitForServerClock(400);
     service.deliver = (send) => send();
     heldResponses[0]?.();
@@ -228,7 +232,7 @@ describe('the server bounds the memory of a client', () => {
     expect(call.receivedItems).toHaveLength(6);
   });
 
-  test('with responses that it does not read', async () => {
+  test('requests whose responses it does not read', async () => {
     const connection = await startServerAndConnect({ writeStallMs: 100 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
     const call = connection.startCall('test').sendRequest(createGetRequest('k'), 500);
@@ -239,7 +243,7 @@ describe('the server bounds the memory of a client', () => {
     expect(call.receivedItems.length).toBeLessThan(40);
   });
 
-  test('with more messages than fit into the read buffer', async () => {
+  test('more messages than fit into the read buffer', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall('test');
     service.deliver = () => undefined;
     for (let i = 0; i < 200; i++) call.sendRequest({ kind: 'ready' });
@@ -250,7 +254,7 @@ describe('the server bounds the memory of a client', () => {
 });
 
 describe('a client that reads slowly', () => {
-  test('receives each change once and in order when it resumes, in 1,200 watches', async () => {
+  test('receives each change of its 1,200 watches once and in order when it resumes', async () => {
     const connection = await startServerAndConnect();
     const call = connection.startCall('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);
@@ -262,8 +266,8 @@ describe('a client that reads slowly', () => {
       await yieldToEventLoop();
     }
     // Another connection is not delayed.
-    const other = openConnection().startCall('test').sendRequest(createGetRequest('w1'));
-    await waitUntil(() => other.receivedItems.length === 1);
+    const otherCall = openConnection().startCall('test').sendRequest(createGetRequest('w1'));
+    await waitUntil(() => otherCall.receivedItems.length === 1);
     call.stream.resume();
     const revisions = new Map<number, number[]>();
     let processedCount = 1_200;
@@ -280,6 +284,7 @@ describe('a client that reads slowly', () => {
     };
     await waitUntil(isComplete);
     for (const [id, watchRevisions] of revisions)
+      // The nine writes cycle through three keys, so each watch sees every third revision.
       expect(watchRevisions).toEqual([1, 4, 7].map((offset) => startRevision + offset + (id % 3)));
   });
 });
