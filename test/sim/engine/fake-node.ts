@@ -31,7 +31,8 @@ export class FakeNode {
   transferTo: NodeId = 0;
   leaseUntilMs = 0;
   isQuiesced = false;
-  granted: SentVote[] = [];
+  /** The votes that the node has granted and that no checker has observed yet. */
+  sentVotes: SentVote[] = [];
   /** The term at which the snapshot ends, if it differs from that of the entry in the log. */
   baseTerm: Term | undefined;
   /** The whole log, including the entries that a snapshot has replaced. */
@@ -69,7 +70,7 @@ export class FakeNode {
   voteFor(term: Term, candidate: NodeId): this {
     this.term = term;
     this.vote = candidate;
-    this.granted.push({ term, candidate });
+    this.sentVotes.push({ term, candidate });
     return this;
   }
 

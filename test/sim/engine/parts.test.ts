@@ -136,9 +136,9 @@ describe('Network', () => {
   test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
     const net = createNetwork({ framesMax: 3 });
     net.clog(1, 2, 500);
-    const sent = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
-    expect(sent.map((arrivals) => arrivals.length)).toEqual([1, 1, 1, 0, 0]);
-    for (const arrival of sent.flat()) expect(arrival.atMs).toBeGreaterThanOrEqual(500);
+    const arrivalsByFrame = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
+    expect(arrivalsByFrame.map((arrivals) => arrivals.length)).toEqual([1, 1, 1, 0, 0]);
+    for (const arrival of arrivalsByFrame.flat()) expect(arrival.atMs).toBeGreaterThanOrEqual(500);
   });
 });
 
@@ -158,6 +158,7 @@ describe('generatePartition()', () => {
       expect(cutPairs.has(`3,${id}`)).toBe(false);
       expect(cutPairs.has(`${id},3`)).toBe(false);
     }
+    // Each half has two nodes, which makes four pairs, cut in both directions.
     expect(cutPairs.size).toBe(8);
   });
 

@@ -110,8 +110,8 @@ describe('SimNode', () => {
     expect(writeResult.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
     const { appendedEntries, raft, stateHash } = writeResult.observation;
     expect(appendedEntries).toMatchObject([{ index: raft.last.index, term: raft.term }]);
-    const idle = expectUp(driver.runTurn());
-    expect(idle.observation).toMatchObject({ appendedEntries: [], truncatedAfter: undefined, stateHash });
+    const idleResult = expectUp(driver.runTurn());
+    expect(idleResult.observation).toMatchObject({ appendedEntries: [], truncatedAfter: undefined, stateHash });
     expect(extractFirstValue(expectUp(driver.runTurn([createGetRequest('a')])))).toBe('1');
   });
 
@@ -162,9 +162,9 @@ describe('SimNode', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     driver.setDiskState({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
-    const failed = expectUp(driver.runTurn([createPutRequest('a', '1')]));
-    expect(failed.observation.storage).toBe('failed');
-    expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
+    const failedResult = expectUp(driver.runTurn([createPutRequest('a', '1')]));
+    expect(failedResult.observation.storage).toBe('failed');
+    expect(failedResult.replies).toMatchObject([{ reply: { kind: 'error' } }]);
     driver.call({ kind: 'crash' });
     driver.startAsLeader();
     expect(expectUp(driver.runTurn([createPutRequest('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
@@ -216,7 +216,7 @@ describe('SimNode', () => {
     expect(driver.call({ ...turn, frames: [malformedFrame] })).toMatchObject({ kind: 'down', cause: 'bug' });
   });
 
-  test('runs the given mutant, and reports the votes that it sent before going down', () => {
+  test('runs the given mutant, and reports the votes that the node sent before it went down', () => {
     const powerCutResult = { kind: 'down', cause: 'powerCut' };
     expect(voteDuringPowerCut(undefined)).toMatchObject({ ...powerCutResult, sentVotes: [] });
     expect(voteDuringPowerCut('replies-before-sync')).toMatchObject({
@@ -268,10 +268,11 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
     nowMs: 0,
     clockRate: 1,
   });
+  // The node ignores Raft messages until the handshake is complete. For that, n2 must echo the run id from the node's hello.
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
-  const sent = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
-  const [first] = sent.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
-  const acceptedRunId = first?.kind === 'hello' ? at(first.bootIds, 0).run : 0;
+  const sentFrames = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
+  const [firstEnvelope] = sentFrames.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
+  const acceptedRunId = firstEnvelope?.kind === 'hello' ? at(firstEnvelope.bootIds, 0).run : 0;
   expect(node.call(createVoteTurn(7, [{ ...HELLO, acceptedRunId }]))).toMatchObject({
     sentVotes: [{ term: 7, candidate: 2 }],
   });

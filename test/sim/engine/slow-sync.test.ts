@@ -31,8 +31,8 @@ class SlowHost implements NodeHost {
   readonly arrivalTimesMs: number[] = [];
   readonly #syncMs: number;
 
-  constructor(afterMs: number) {
-    this.#syncMs = afterMs;
+  constructor(syncMs: number) {
+    this.#syncMs = syncMs;
   }
 
   call(node: number, call: HostCall): HostResult {
@@ -60,12 +60,12 @@ class SlowHost implements NodeHost {
   }
 }
 
-function createCluster(afterMs: number): {
+function createCluster(syncMs: number): {
   readonly host: SlowHost;
   readonly scheduler: Scheduler;
   readonly responses: string[];
 } {
-  const host = new SlowHost(afterMs);
+  const host = new SlowHost(syncMs);
   const responses: string[] = [];
   const scheduler = new Scheduler({
     nodes: [1, 2],
@@ -111,7 +111,7 @@ describe('a node on a slow disk', () => {
     expect([host.arrivalTimesMs.length, responses]).toEqual([1, ['ok']]);
   });
 
-  test('sends nothing if it crashes or loses the connection during the sync', () => {
+  test('loses a frame if the node crashes or its connection is reset during the sync', () => {
     const crashed = createCluster(500);
     crashed.scheduler.run(300);
     crashed.scheduler.crash(1);

@@ -55,7 +55,7 @@ describe('configuration safety', () => {
     leader.commitUpTo(leader.entries.length);
     cluster.observe(1);
     replicateTo(cluster, 2, 3, 4, 5);
-    // The old majority may be gone now.
+    // Wiping n2 and n3, which were a majority of the old voters, must not be reported as the loss of committed entries.
     for (const id of [2, 3]) {
       cluster.checker.recordWipe(id);
       cluster.start(id);
@@ -85,8 +85,8 @@ describe('configuration safety', () => {
     leader.append(1, 'x');
     cluster.observe(1);
     replicateTo(cluster, 4);
-    // The leader commits the joint configuration and appends the next one. Its disk fails before it is observed with that
-    // configuration.
+    // In one turn, the leader commits the joint configuration, appends the final configuration, and loses its disk. The checker
+    // therefore never observes it as the leader of the final configuration.
     leader.commitUpTo(leader.entries.length);
     appendConfig(leader, createConfig([1, 4, 5]));
     leader.role = 'follower';

@@ -4,7 +4,10 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
-/** When the code changes, a seed may produce a different run. One of this many following seeds must then catch the mutant. */
+/**
+ * When the code changes, a seed may produce a different run and miss its mutant. The test then tries this many of the following
+ * seeds.
+ */
 const FOLLOWING_SEED_COUNT = 12;
 /** A seed takes at most a second on an idle machine, but longer on a busy one. */
 const TIMEOUT_MS = 60_000;

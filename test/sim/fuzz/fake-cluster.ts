@@ -35,7 +35,7 @@ export class FakeCluster {
     for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
       this.checker.checkNode(id, {
         observation: this.node(id).takeObservation(),
-        sentVotes: this.node(id).granted.splice(0),
+        sentVotes: this.node(id).sentVotes.splice(0),
       });
   }
 

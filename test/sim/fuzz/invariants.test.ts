@@ -114,7 +114,7 @@ describe('durable before reply', () => {
   test('detects a granted vote that the node has not recorded', () => {
     const cluster = new FakeCluster();
     cluster.node(2).term = 1;
-    cluster.node(2).granted = [{ term: 1, candidate: 1 }];
+    cluster.node(2).sentVotes = [{ term: 1, candidate: 1 }];
     expectViolation('durable before reply', () => cluster.observe(2));
   });
 
@@ -140,7 +140,7 @@ describe('durable before reply', () => {
     expectViolation('durable before reply', () => cluster.observe(1));
   });
 
-  test('accepts an acknowledgement of an entry that the follower has since lost, or stored just before a crash', () => {
+  test('accepts an acknowledgement of an entry that the follower has lost since then, or that it may have stored just before a crash', () => {
     const cluster = new FakeCluster().elect('ab');
     cluster.node(2).voteFor(2, 2);
     cluster.node(2).entries.pop();
@@ -306,7 +306,7 @@ describe('committed is durable', () => {
     expectViolation('committed is durable', () => cluster.observe(1));
   });
 
-  test('counts a node that crashed while acknowledging, until it restarts', () => {
+  test('assumes that a node that crashed during a turn has stored the entry, until its restart shows otherwise', () => {
     const cluster = new FakeCluster();
     cluster.node(2).voteFor(1, 1);
     cluster.observe();
@@ -404,7 +404,7 @@ describe('committed is immutable', () => {
 });
 
 /**
- * Observes n3 with two of three entries committed, a log that begins after them, and the given overrides. In the previous
+ * Observes n3 after it has committed two of its three entries and compacted them, with the given overrides. In the previous
  * observation, n3 had `durableIndex` entries on disk.
  */
 function observeCompacted(overrides: Partial<FakeNode>, durableIndex = 1): void {
@@ -431,7 +431,7 @@ describe('index order', () => {
     expectViolation('index order', () => cluster.observe(3));
   });
 
-  test('lets the log begin after a snapshot that waits for disk space, as long as the durable index does not advance', () => {
+  test('lets the log begin after a snapshot that is not yet saved because the disk is full, if the durable index does not advance', () => {
     expect(() => observeCompacted({ storage: 'full', durable: 2 }, 2)).not.toThrow();
     expect(() => observeCompacted({ storage: 'full', durable: 1 })).not.toThrow();
     expectViolation('index order', () => observeCompacted({ storage: 'full', durable: 2 }));
@@ -453,7 +453,7 @@ describe('monotonic state', () => {
     expectViolation('monotonic state', () => cluster.observe(2));
   });
 
-  test('accepts lower commit and applied indexes after a restart, but not an older term or a different vote', () => {
+  test('accepts lower commit and applied indexes after a restart, but not a forgotten vote', () => {
     const cluster = new FakeCluster().elect('ab').commit();
     cluster.crash(2);
     cluster.start(2);
@@ -483,7 +483,7 @@ describe('monotonic state', () => {
   });
 });
 
-describe('assertion', () => {
+describe('the invariant "assertion"', () => {
   test('detects a crash caused by a bug, and accepts an injected crash', () => {
     const cluster = new FakeCluster();
     cluster.crash(1);
@@ -493,7 +493,7 @@ describe('assertion', () => {
   });
 });
 
-describe('Invariants', () => {
+describe('InvariantChecker', () => {
   test('accepts a long valid run', () => {
     const cluster = new FakeCluster().elect('').commit();
     for (let round = 0; round < 400; round++) {

@@ -56,7 +56,7 @@ describe('a lease of an earlier term', () => {
     new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [oldLeader], 2000);
   });
 
-  test('is compared once for each election, and not with later terms', () => {
+  test('is checked only once for each election, and a lease of a later term is ignored', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 6, 9000)], 0);
     checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 4, 9000)], 0);
@@ -66,12 +66,12 @@ describe('a lease of an earlier term', () => {
 describe('a disk that is too slow for a leader', () => {
   const slowTurn = { diskMs: 101, appendedCount: 1 };
 
-  // Lets the checker observe a leader's first turn, and returns a function that lets it observe `turn`.
+  // Lets the checker observe a leader's first turn. Returns a function that lets the checker observe `turn` as the second one.
   function prepareSecondTurn(syncMs: number, turn: typeof slowTurn, voters?: readonly number[]): () => void {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const node = createLeader(1, 3, 0, voters);
     node.syncMs = syncMs;
-    // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.
+    // A slow write is allowed in the turn in which the node wins, because only that write tells the node that its disk is slow.
     checker.checkNode(node, slowTurn, [node], 0);
     return () => checker.checkNode(node, turn, [node], 10);
   }

@@ -12,6 +12,7 @@ function createMeter(messageCount: number, appendedCount = 30): TrafficMeter {
 
 describe('bounded traffic', () => {
   test('accepts necessary messages, rejects a flood, and allows more for more time or work', () => {
+    // 30 entries need 4 messages each, and 3 heartbeat rounds need 4 each. The limit is ten times the sum of 132.
     createMeter(1320).check(100);
     expectViolation('bounded traffic', () => createMeter(1321).check(100));
     createMeter(2000).check(2000);
@@ -22,6 +23,7 @@ describe('bounded traffic', () => {
     const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
     meter.recordTurn(1, 5000, 0);
     meter.reset(1000);
+    // Each heartbeat round, appended entry and read needs 4 messages, and so raises the limit by 40.
     meter.recordTurn(1, 40, 0);
     meter.check(1000);
     meter.recordTurn(1, 1, 0);

@@ -202,6 +202,7 @@ describe('Workload', () => {
     });
     expect(pendingCountMax).toBeLessThanOrEqual(4);
     const kinds = new Set(harness.sentRequests.map(({ request }) => getKind(request)));
+    // The kind 'write' stands for the requests that open a session.
     expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'get', 'page', 'put', 'write']);
     const { ok, failed, unknown } = harness.workload.counts;
     expect(ok).toBe(harness.workload.history.length);
@@ -238,7 +239,7 @@ describe('Workload', () => {
     },
   );
 
-  test('retries a write in a session with the same tag, and any other write only if it certainly failed', () => {
+  test('retries a write with the same session id and sequence number', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const attempts = new Map<string, PendingRequest[]>();
@@ -250,8 +251,8 @@ describe('Workload', () => {
     const retriedWrites = [...attempts.values()].filter((requests) => requests.length > 1);
     expect(retriedWrites.length).toBeGreaterThan(20);
     for (const requests of retriedWrites) {
-      const tags = new Set(requests.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)));
-      expect(tags.size).toBe(1);
+      const sessions = new Set(requests.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)));
+      expect(sessions.size).toBe(1);
     }
   });
 
@@ -295,12 +296,12 @@ describe('Workload', () => {
   test('times out, ignores late responses, and begins no operation while `canBegin` is false', () => {
     const harness = new Harness({ clientCount: 1, clientTimeoutMs: 100 });
     harness.run(100, () => undefined);
-    const [first] = harness.sentRequests;
-    assert(first !== undefined, 'a first request');
+    const [firstRequest] = harness.sentRequests;
+    assert(firstRequest !== undefined, 'Expected the client to have sent a request');
     harness.run(2000, () => undefined);
     expect(harness.sentRequests.length).toBeGreaterThan(2);
-    first.done(harness.store.respond(first.request));
-    first.done('lost');
+    firstRequest.done(harness.store.respond(firstRequest.request));
+    firstRequest.done('lost');
     harness.runUntilIdle();
     const count = harness.sentRequests.length;
     harness.run(500, ({ request }) => harness.store.respond(request), false);
@@ -375,7 +376,7 @@ describe('a faulty store is detected', () => {
 });
 
 describe('histories', () => {
-  test('record a write of unknown outcome without an end, and a scan as reads of all keys', () => {
+  test('record a write of unknown outcome without an end time, and a scan as reads of all keys', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const { history } = harness.workload;

@@ -45,6 +45,7 @@ const CLOCKS: Readonly<Record<string, () => number>> = {
 const TEMPORAL_NOW: unknown = Reflect.get(Object(Reflect.get(globalThis, 'Temporal')), 'Now');
 const TEMPORAL_CLOCKS = ['instant', 'zonedDateTimeISO', 'plainDateTimeISO', 'plainTimeISO'].flatMap((name) => {
   const now = (): string => String(Reflect.apply(Reflect.get(Object(TEMPORAL_NOW), name), TEMPORAL_NOW, []));
+  // `Date.parse()` accepts neither a time zone in brackets nor a time without a date.
   const clock = (): number =>
     Date.parse(
       now()
@@ -63,6 +64,7 @@ test.each([...Object.entries(CLOCKS), ...TEMPORAL_CLOCKS])('%s returns simulated
       elapsedSeconds.push(Math.round((clock() - startMs) / 1000));
     }).done;
   });
+  // `simulate()` runs the seed twice, to check that it is deterministic.
   expect(elapsedSeconds).toEqual([300, 300]);
 });
 

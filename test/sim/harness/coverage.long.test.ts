@@ -14,8 +14,9 @@ function busyWait(ms: number): void {
 }
 
 /**
- * Creates a simulation in which two workers compete for a job, whose claim never expires. Each worker first uses `workMs` of real
- * time. The job is lost if the worker that claimed it is killed, but the simulation fails only with `shouldCheckJob`.
+ * Creates a simulation in which two workers compete for a job by writing a claim that never expires. Each worker first uses
+ * `workMs` of real time. If the worker that claimed the job is killed, the job is never done. The simulation fails for that
+ * reason only if `shouldCheckJob` is set.
  */
 const createJobSimulation =
   (workMs: number, shouldCheckJob: boolean) =>
@@ -79,11 +80,11 @@ test('virtual time waits for a module, however long it takes to load', async () 
     if (url.includes('slow server')) await new Promise((done) => setTimeout(done, 2500));
     return next(url, context);
   }`;
-  const server: string = 'data:text/javascript,export const price = 5; // slow server';
+  const serverModuleUrl: string = 'data:text/javascript,export const price = 5; // slow server';
   register(`data:text/javascript,${encodeURIComponent(hooks)}`);
   await simulate({ seeds: 2, faults: false }, async ({ spawn, client }) => {
     spawn('anna', async ({ client: ownClient }) => {
-      const { price }: { price: number } = await import(/* @vite-ignore */ server);
+      const { price }: { price: number } = await import(/* @vite-ignore */ serverModuleUrl);
       await ownClient.increment('income', price);
     });
     await sleep(1000);

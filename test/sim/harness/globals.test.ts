@@ -80,6 +80,7 @@ test('code outside a simulation gets the real globals, and all are restored afte
     throw new Error('an hour later');
   });
   await new Promise((resolve) => setImmediate(resolve));
+  // Virtual time begins in January 2026, so a later date must come from the real clock.
   expect(Date.now()).toBeGreaterThan(RealDate.UTC(2026, 1));
   const year = new Date().getFullYear();
   expect(Math.abs(new RealDate(performance.timeOrigin + performance.now()).getFullYear() - year)).toBe(0);

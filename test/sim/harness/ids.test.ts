@@ -11,7 +11,7 @@ import { captureWarnings } from './failure.ts';
 
 /** Generates ids in the ways that programs commonly do. */
 async function generateIds(): Promise<readonly string[]> {
-  const filled = await promisify<Buffer, number, number, Buffer>(randomFill)(Buffer.alloc(12), 4, 8);
+  const filledBuffer = await promisify<Buffer, number, number, Buffer>(randomFill)(Buffer.alloc(12), 4, 8);
   return [
     randomUUID(),
     crypto.randomUUID(),
@@ -23,7 +23,7 @@ async function generateIds(): Promise<readonly string[]> {
     Buffer.from(getRandomValues(new Uint8Array(10))).toString('hex'),
     Buffer.from(crypto.getRandomValues(new Uint32Array(4)).buffer).toString('hex'),
     randomFillSync(Buffer.alloc(8)).toString('hex'),
-    filled.toString('hex'),
+    filledBuffer.toString('hex'),
   ];
 }
 
@@ -33,7 +33,7 @@ function generateNumbers(): readonly number[] {
   return [Math.random(), randomInt(100), randomInt(5, 10), randomBytes(1).readUInt8(), one, two];
 }
 
-test('ids never repeat, even for the same seed, whereas numbers depend on the seed alone', async () => {
+test('ids never repeat, even for the same seed, whereas other random numbers depend on the seed alone', async () => {
   const runs: { readonly ids: readonly string[]; readonly numbers: readonly number[] }[] = [];
   const body = async (): Promise<void> => {
     // A library may pre-generate ids, and may do so in some runs only.

@@ -57,7 +57,7 @@ test.each([1000, 90_000])(
   },
 );
 
-test('a pause outlasts the lock of its holder, even a long one', async () => {
+test('a pause of a lock holder lasts longer than the TTL of its lock, even if the TTL is long', async () => {
   const error = await captureFailure({ seeds: 40 }, async ({ spawn }) => {
     let holder = '';
     const server = async ({ name, client }: ProcessContext): Promise<void> => {

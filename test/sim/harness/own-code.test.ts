@@ -7,7 +7,7 @@ import { scaleIterations } from '../../support/iterations.ts';
 
 const POLL_MS = 100;
 
-/** Acquires the leader lock repeatedly, and throws if the lock passes to another process before the signal is aborted. */
+/** Acquires the leader lock repeatedly. Throws if another process gets the lock before this process's abort signal has fired. */
 async function competeForLock({ client }: ProcessContext, shared: { latestToken: number }): Promise<never> {
   const work = async (signal: AbortSignal, token: number): Promise<void> => {
     shared.latestToken = token;

@@ -6,7 +6,7 @@ import { simulate } from '../../../src/simulate.ts';
 import { LONG } from '../../support/long.ts';
 import { captureFailure } from './failure.ts';
 
-test('process.exit() ends the process that calls it, and a server starts again', async () => {
+test('process.exit() ends only the simulated process that calls it, which starts again if `restarts` is set', async () => {
   const starts: string[] = [];
   const server = async ({ name }: { name: string }): Promise<void> => {
     starts.push(name);
@@ -43,7 +43,7 @@ class FakeDatabase {
 test('a service keeps running when its callers are killed, and dead callers get no results', LONG, async () => {
   await simulate({ seeds: 30 }, async ({ spawn, service }) => {
     const database = service(new FakeDatabase());
-    // Vitest waits for each `expect().rejects`, even in a process that was killed.
+    // This avoids `expect().rejects`, because Vitest would wait for that promise even if the process was killed.
     const server = async (): Promise<void> => {
       await database.insert();
       const errorMessage = await database.fail().catch(getErrorMessage);
@@ -84,7 +84,7 @@ test('code that busy-waits on a clock makes progress', LONG, async () => {
   });
 });
 
-test('clocks agree with each other, and an interval does not wait for the work in between', async () => {
+test('clocks agree with each other, and the work between the ticks of an interval does not delay them', async () => {
   await simulate({ seeds: 1 }, async () => {
     const today = new Intl.DateTimeFormat('en-CA', { timeZone: 'UTC' }).format();
     expect(today).toBe(new Date().toISOString().slice(0, 10));

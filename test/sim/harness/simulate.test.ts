@@ -55,7 +55,7 @@ test('replaying the file of a failure reproduces what the store did', async () =
   await cluster.stop();
 });
 
-test('a process that was killed runs neither its promises nor `finally`, and starts again from the beginning', async () => {
+test('a killed process runs neither its pending promise callbacks nor its `finally` blocks, and restarts from the beginning', async () => {
   const events: string[] = [];
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     events.length = 0;
@@ -79,7 +79,7 @@ test('a process that was killed runs neither its promises nor `finally`, and sta
   expect(events).toEqual(['begins', 'begins', 'ends', 'finally']);
 });
 
-test('a frozen process is paused while its clocks advance, and one that is cut off gets its response later', async () => {
+test('a frozen process is paused while its clocks advance, and an isolated process gets its response after it rejoins', async () => {
   await simulate({ seeds: 1 }, async ({ spawn, client }) => {
     const gapsMs: number[] = [];
     const ticker = spawn('anna', async () => {
@@ -154,7 +154,7 @@ test('an error that a process throws, or leaves unhandled, ends the run', async 
   expect(thrownError.message).toContain('anna     ends with an error: thrown');
 });
 
-test('what a process prints is part of the events', async () => {
+test('the console output of a process appears among the events of the report', async () => {
   const error = await captureFailure({}, async ({ spawn }) => {
     // oxlint-disable-next-line no-console -- this test checks console output
     await spawn('anna', () => console.log('%s has %d', 'anna', 3, { a: 1 })).done;
@@ -191,7 +191,8 @@ test('a test that awaits a server that never returns fails with a hint before th
 });
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
-  // The simulation cannot detect this wait, just as with import() in test runners.
+  // This promise stands for a slow `import()`. The simulation cannot tell that code waits for it, as with `import()` in test
+  // runners.
   const moduleLoad = new Promise((resolve) => setTimeout(resolve, 50));
   let globalClient: ReturnType<typeof connect> | undefined;
   let runs = 0;
@@ -212,7 +213,7 @@ test('a global client and a lazily loaded module work in all processes of a prog
   expect(error.message).not.toContain('real');
 });
 
-test('validates the options and OXIDE_SEED', async () => {
+test('rejects invalid options, a missing body, and a nested simulation', async () => {
   await expect(simulate({ seeds: 0 }, () => undefined)).rejects.toThrow(/seeds/);
   await expect(Reflect.apply(simulate, undefined, [() => undefined])).rejects.toThrow(
     'simulate({}, …) takes a function, and got undefined',

@@ -50,16 +50,16 @@ test.each<[string, Body]>([
 });
 
 test.each<[string, Body]>([
-  ['its end', ({ spawn }) => spawn('anna', incrementFiveTimes).done],
+  ['the process to end', ({ spawn }) => spawn('anna', incrementFiveTimes).done],
   [
-    'some time',
+    'some time to pass',
     async ({ spawn }) => {
       spawn('anna', incrementFiveTimes);
       await sleep(20);
     },
   ],
   [
-    'a change',
+    'a change of a key',
     async ({ spawn, client }) => {
       spawn('anna', incrementFiveTimes);
       await client.watch('n')[Symbol.asyncIterator]().next();
@@ -165,11 +165,14 @@ test.each(['freeze', 'crash', 'isolate'] as const)(
 test.each<[string, (write: () => void) => unknown]>([
   ['a timer', (write) => setTimeout(write, 100)],
   ['a promise', (write) => sleep(100).then(write)],
-])('a write that %s makes after the end of its lock causes one warning for all runs', async (_, delay) => {
-  const body: Body = async ({ spawn }) => {
-    spawn('anna', ({ client }) => client.lock('job', () => void delay(() => void client.set('a', '1'))));
-    await sleep(1000);
-  };
-  const warnings = await captureWarnings(() => simulate({ seeds: 3, faults: false }, body));
-  expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
-});
+])(
+  'a write that %s makes after its lock was released causes one warning, however many runs there are',
+  async (_, delay) => {
+    const body: Body = async ({ spawn }) => {
+      spawn('anna', ({ client }) => client.lock('job', () => void delay(() => void client.set('a', '1'))));
+      await sleep(1000);
+    };
+    const warnings = await captureWarnings(() => simulate({ seeds: 3, faults: false }, body));
+    expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
+  },
+);

@@ -52,6 +52,7 @@ describe('checkHistory() accepts', () => {
 });
 
 describe('checkHistory() rejects', () => {
+  // The last column is the number of operations that the explanation must list.
   test.each([
     ['a stale read', '1 set k a 0-1 \n 1 set k b 2-3 \n 2 get k a 4-5', 3],
     ['a lost write', '1 set k a 0-1 \n 2 get k - 2-3', 2],
@@ -182,7 +183,10 @@ function applyStep(step: Step, values: Map<string, string>, hasResponse: boolean
   }
 }
 
-/** Whether the operations of an explanation really are not linearizable, for any initial value if the explanation claims so. */
+/**
+ * Whether the operations that an explanation lists really are not linearizable. If the explanation claims that no initial value
+ * makes them linearizable, that claim is checked too.
+ */
 function isValidExplanation({ lines, reason }: Explanation): boolean {
   const operations = lines.map(({ operation }) => operation);
   if (!reason.startsWith('No order fits')) return lines.length > 0;
@@ -234,20 +238,24 @@ function corruptHistory(random: Random, history: readonly Operation[], probabili
 
 describe('checkHistory() agrees with trying every order', () => {
   test.each<[string, HistoryParams, number]>([
-    ['of everything on one key', SMALL_HISTORY, 2000],
+    ['for all kinds of operations on one key', SMALL_HISTORY, 2000],
     [
-      'of plain reads and writes',
+      'for plain reads and writes',
       { ...SMALL_HISTORY, values: 0, ratios: { ...SMALL_HISTORY.ratios, delete: 0, cas: 0 } },
       1500,
     ],
     [
-      'of many swaps',
+      'for many swaps',
       { ...SMALL_HISTORY, ratios: { ...SMALL_HISTORY.ratios, set: 0.2, cas: 0.5, unknown: 0.4 } },
       1500,
     ],
-    ['of transactions on two keys', { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } }, 2000],
     [
-      'of mostly unknown operations',
+      'for transactions on two keys',
+      { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } },
+      2000,
+    ],
+    [
+      'for mostly unknown outcomes',
       {
         ...SMALL_HISTORY,
         operations: 7,
@@ -256,7 +264,7 @@ describe('checkHistory() agrees with trying every order', () => {
       },
       1000,
     ],
-    ['of seven operations at once', { ...SMALL_HISTORY, operations: 7, processes: 7, values: 3 }, 700],
+    ['for seven concurrent operations', { ...SMALL_HISTORY, operations: 7, processes: 7, values: 3 }, 700],
   ])('%s', (_, params, iterationsMax) => {
     const count = scaleIterations(iterationsMax);
     let violationCount = 0;
@@ -388,14 +396,14 @@ function withStaleRead(history: readonly Operation[]): readonly Operation[] | un
   for (const read of history.toReversed()) {
     if (read.action.kind !== 'get' || read.action.value === undefined) continue;
     const { value } = read.action;
-    const writer = history.find(({ action }) => action.kind === 'set' && action.value === value);
-    const older = history.findLast(
+    const observedWrite = history.find(({ action }) => action.kind === 'set' && action.value === value);
+    const olderWrite = history.findLast(
       ({ action, outcome, end }) =>
-        action.kind === 'set' && outcome === 'ok' && end !== undefined && end < (writer?.start ?? 0n),
+        action.kind === 'set' && outcome === 'ok' && end !== undefined && end < (observedWrite?.start ?? 0n),
     );
-    if (writer?.outcome !== 'ok' || writer.end === undefined || writer.end >= read.start) continue;
-    if (older?.action.kind !== 'set') continue;
-    const action = { ...read.action, value: older.action.value };
+    if (observedWrite?.outcome !== 'ok' || observedWrite.end === undefined || observedWrite.end >= read.start) continue;
+    if (olderWrite?.action.kind !== 'set') continue;
+    const action = { ...read.action, value: olderWrite.action.value };
     return history.map((operation) => (operation === read ? { ...operation, action } : operation));
   }
   return undefined;

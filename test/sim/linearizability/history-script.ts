@@ -5,7 +5,7 @@ import type { Action, Operation, Outcome, Step } from '../../../src/sim/lineariz
 
 /**
  * Each line is one operation: its process, action, start and end. `?` in place of the end means an unknown outcome, and `!` after
- * the end means failure. `-` is an absent value. Steps of a transaction are joined by `&`.
+ * the end means failure. `-` is an absent value. Steps of a transaction are joined by `&`. A cas ends with `done` if it swapped, or with `refused` if its comparison failed. A delete ends with `there` if the key existed, or else with `absent`.
  *
  *   1 set k a 0-3        2 get k - 1-2       3 cas k a b done 4-6      4 cas k - b refused 4-6
  *   1 delete k there 3-4    2 delete k absent 5-6    3 delete k 7-?    4 set k b 7-9!

@@ -138,6 +138,7 @@ describe('parseHistory() rejects', () => {
     expect(() => parseHistory(Uint8Array.of(0x0a, 0xff, 0x0a))).toThrow('line 2: it is not UTF-8');
   });
 
+  // The columns are the limits on the bytes of a line, on all bytes and on operations, and the expected reason.
   test.each([
     ['a line that is too long, before it is buffered', 84, 1000, 100, 'longer than 84 bytes'],
     ['more operations than the limit', 85, 1000, 2, 'more than 2 operations'],

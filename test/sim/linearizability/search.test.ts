@@ -40,7 +40,7 @@ describe('checkHistory() within limits', () => {
     if (verdict.kind === 'undecided') expect(verdict.steps).toBeLessThan(50_100);
   });
 
-  test('stops when isOver returns true', () => {
+  test('stops when shouldStop returns true', () => {
     let callCount = 0;
     const verdict = checkHistory(hardHistory, { shouldStop: () => ++callCount > 40 });
     expect(verdict).toMatchObject({ kind: 'undecided' });
@@ -106,13 +106,13 @@ describe('shrinking', () => {
     })) {
       for (let seed = 1; seed <= scaleIterations(300); seed++) {
         const history = generateCorrectHistory(new Random(`${name} ${seed}`), params);
-        const suspects = history.map((original) => ({ original, weakened: original }));
+        const candidates = history.map((original) => ({ original, weakened: original }));
         for (const { start, end } of history) {
           for (const time of end === undefined ? [start] : [start, end]) {
-            expect(checkSuspects(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
+            expect(checkCandidates(takePrefix(candidates, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
               'linearizable',
             );
-            expect(checkSuspects(takeSuffix(suspects, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
+            expect(checkCandidates(takeSuffix(candidates, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
               'linearizable',
             );
           }
@@ -132,17 +132,18 @@ describe('shrinking', () => {
     ['1 get k a 0-1 \n 2 cas k a b refused 2-3', 'violation'],
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
   ])('checks %j against the values that the keys may have had before', (text, verdict) => {
-    const suspects = parseHistoryScript(text).map((original) => ({ original, weakened: original }));
-    expect(checkSuspects(suspects, 'unknown')).toBe(verdict);
+    const candidates = parseHistoryScript(text).map((original) => ({ original, weakened: original }));
+    expect(checkCandidates(candidates, 'unknown')).toBe(verdict);
   });
 });
 
-function checkSuspects(suspects: readonly CandidateOperation[], initialState: InitialState): string {
-  const operations = suspects.map(({ weakened }) => weakened);
+function checkCandidates(candidates: readonly CandidateOperation[], initialState: InitialState): string {
+  const operations = candidates.map(({ weakened }) => weakened);
   return checkOperations(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
 
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
+  // A configuration is a state of the search: the operations that are linearized so far, and the resulting values of the keys.
   const values = Int32Array.of(1, 2);
   const cache = new FailedConfigurations(values, 4);
   cache.setLinearized(3, true);
@@ -160,7 +161,7 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
   expect(cache.has(7, [0, 1])).toBe(false);
 });
 
-test('the search prunes a move that overwrites a value that a later operation needs', () => {
+test('the search does not linearize a write while a later operation still needs the old value', () => {
   // Without pruning, the search takes ten times as many steps.
   const history = generateCorrectHistory(new Random('3'), {
     ...MIXED_HISTORY,

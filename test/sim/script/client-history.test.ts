@@ -44,8 +44,8 @@ describe('the verdict', () => {
     recordAll(history, parseHistoryScript('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: [] });
     recordAll(history, parseHistoryScript('1 get k red 8-9'));
-    const contradiction = defined(history.status.violation, 'contradiction');
-    expect(contradiction.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
+    const violation = defined(history.status.violation, 'violation');
+    expect(violation.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
   test('allows for a pending write to have taken effect', () => {
@@ -102,11 +102,11 @@ describe('a long history', () => {
 });
 
 describe('requests of external clients', () => {
-  const tag = { id: 7, seq: 1, ackedBelow: 1 };
-  const createSet = (value: string, session = tag): Parameters<ClientRequestListener>[0] =>
+  const defaultSession = { id: 7, seq: 1, ackedBelow: 1 };
+  const createSet = (value: string, session = defaultSession): Parameters<ClientRequestListener>[0] =>
     createWriteRequest(createPut('k', value), session);
 
-  test('account for the values that the user reads', () => {
+  test('explain values that the user reads later', () => {
     const history = createHistory();
     recordAll(history, parseHistoryScript('1 set k red 0-1'));
     createRequestListener(history)(createSet('blue'))(createPutReply(2));
@@ -134,7 +134,7 @@ describe('requests of external clients', () => {
     expect(history.status.violation).toBeUndefined();
   });
 
-  test('leave the result unchecked if the history cannot express them', () => {
+  test('make keys uncheckable if the history cannot express their effect', () => {
     const history = createHistory();
     recordAll(history, parseHistoryScript('1 set k red 0-1'));
     createRequestListener(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));

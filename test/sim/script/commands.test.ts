@@ -10,9 +10,9 @@ function parseAction(text: string): Action {
 }
 
 describe('parseCommand()', () => {
-  test.each(COMMANDS.map(({ syntax }) => syntax))('parses "%s", and formats the action as the same text', (form) => {
-    const action = parseAction(form);
-    expect(formatAction(action)).toBe(form);
+  test.each(COMMANDS.map(({ syntax }) => syntax))('parses "%s", and formats the action as the same text', (syntax) => {
+    const action = parseAction(syntax);
+    expect(formatAction(action)).toBe(syntax);
     expect(JSON.stringify(parseAction(formatAction(action)))).toBe(JSON.stringify(action));
   });
 

@@ -15,8 +15,8 @@ function findMismatch(text: string, view: ShownView, requestStatus?: 'ok' | 'wai
 }
 
 describe('parseCondition()', () => {
-  test.each(CONDITIONS.map(({ syntax }) => syntax))('parses "%s" as the help writes it', (form) => {
-    expect(parseCondition(form)?.text).toBe(form);
+  test.each(CONDITIONS.map(({ syntax }) => syntax))('parses "%s" as the help writes it', (syntax) => {
+    expect(parseCondition(syntax)?.text).toBe(syntax);
   });
 
   test('parses values with spaces, and the node that holds them', () => {
@@ -57,9 +57,9 @@ describe('a condition', () => {
     expect(findMismatch('ok', cluster.view())).toBe('no request');
     await runCommand('run until leader');
     const { leader } = cluster.view();
-    const other = (leader % 3) + 1;
+    const otherId = (leader % 3) + 1;
     expect(findMismatch(`leader n${leader}`, cluster.view())).toBeUndefined();
-    expect(findMismatch(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
+    expect(findMismatch(`leader n${otherId}`, cluster.view())).toBe(`leader n${leader}`);
     expect(findMismatch('two leaders', cluster.view())).toBe(`only n${leader}`);
     expect(findMismatch('color = red', cluster.view())).toBe(`no color on n${leader}`);
     const pendingWrite = runCommand('set color red');

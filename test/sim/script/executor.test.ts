@@ -108,6 +108,7 @@ test('the load keeps its rate, and undoing a change restores the previous rate',
   onTestFinished(() => cluster.stop());
   const { executor, run } = openExecutor(cluster);
   for (const line of ['run until leader', 'load 2', 'run 2100ms']) await run(line);
+  // Two writes per second make four writes in 2.1 s.
   expect(executor.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
   for (const line of ['load 130', 'run 1040ms']) await run(line);
   expect(executor.summary.acknowledgedCount).toBe(134);

@@ -67,7 +67,7 @@ test('"expect history" fails with the responses that contradict each other', asy
   await expect(runCommand(executor, 'expect history')).rejects.toThrow(`Expected history, found ${violationText}`);
 });
 
-test('the same actions cause no violation in the correct store', async () => {
+test('the same actions cause no violation without the mutant', async () => {
   const executor = await startExecutor();
   await writeToMinority(executor);
   expect(executor.history.status).toEqual({ responseCount: 1, violation: undefined, uncheckableKeys: [] });

@@ -41,16 +41,19 @@ describe('a violation', () => {
     ['a stale read', [createPutStep('k', 'a', 2), createPutStep('k', 'b', 3), createGetStep('k', 'a', 2, 2)]],
     ['a read older than another read', [createGetStep('k', 'b', 3, 3), createGetStep('k', 'a', 2, 2)]],
     [
-      'a lost write, while others write',
+      'a lost write, while other programs write',
       [createPutStep('k', 'a', 2), createPutStep('k', 'b', 3), createGetStep('k', 'a', 2, 9)],
     ],
     ['a lost write whose revision is used again', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 2)]],
-    ['a lost write whose revision another program got', [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)]],
+    [
+      'a lost write whose revision was given to a write of another program',
+      [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)],
+    ],
     ['a lost key', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 3), createGetStep('k', undefined, 0, 3)]],
     ['a lost deletion', [createPutStep('k', 'a', 2), DELETED, createGetStep('k', 'a', 2, 9)]],
     ['a lost compare-and-set', [createPutStep('k', 'a', 2), SWAPPED, createGetStep('k', 'a', 2, 9)]],
     [
-      'a value that comes back',
+      'a value that reappears after it was seen as deleted',
       [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3), createGetStep('k', 'a', 2, 3)],
     ],
   ])('is found in %s', async (_, replies) => {
@@ -68,7 +71,7 @@ test('a key that another program may have deleted is unchecked until it is writt
   });
 });
 
-test('old keys are forgotten', async () => {
+test('remembers only the latest 1,000 keys', async () => {
   const replies = Array.from({ length: 3000 }, (_, i) => [
     createPutStep(`${i}`, 'a', 2 * i + 1),
     createGetStep(`${i}`, undefined, 0, 2 * i + 2),
@@ -120,6 +123,7 @@ test('a correct store has no violation, despite overlapping requests, timeouts a
         await (isRecorded ? history.record('load', step, send, (reply) => reply) : send()).catch(() => undefined);
       }
     };
+    // With an odd seed, the fourth client acts as another program, whose requests are not recorded.
     await Promise.all([runClient(true), runClient(true), runClient(true), runClient(seed % 2 === 0)]);
     expect(history.status.violation, `seed ${seed}`).toBeUndefined();
   }

@@ -27,7 +27,7 @@ describe('a script', () => {
     expect(outputLines.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });
 
-  test('reports an unknown outcome if it ends before a response', async () => {
+  test('reports an unknown outcome for a request that has no response when the script ends', async () => {
     const outputLines = await runOnNewCluster('run until leader\nset color red via n1\nrun 1ms');
     expect(outputLines.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
   });

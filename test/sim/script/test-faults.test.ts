@@ -8,6 +8,7 @@ import { until } from '../../cluster/support.ts';
 import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 import { makeLongWhere } from '../../support/long.ts';
 
+/** The gRPC status code `Unavailable`. */
 const UNAVAILABLE = 14;
 
 let store: TestStore;
@@ -73,7 +74,7 @@ async function openWatch(options: object = {}): Promise<Call> {
   return watch;
 }
 
-/** Sends text on a connection of its own, and returns a function that reads all that has arrived. */
+/** Sends text on a new connection. Returns a function that returns all the text that the connection has received so far. */
 function sendText(text: string): () => string {
   const socket = connect(port, '127.0.0.1').setEncoding('utf8');
   let received = '';
@@ -127,7 +128,7 @@ describe.each([
     expect(eventPattern.test(read())).toBe(expected === eventPattern);
   });
 
-  test('a failed write is not applied, and one without a response is applied once', async () => {
+  test('a write is not applied after "fail", and is applied once after "lose response"', async () => {
     await run('fail 1\nlose response');
     await waitForMatch(write(), unavailablePattern);
     expect(await readVersion('a')).toBe(0);
@@ -148,6 +149,7 @@ describe('watches', () => {
     const lateWatch = await openWatch({ start_revision: nextRevision });
     const watchAtCompaction = await openWatch({ start_revision: revision });
     const watches = [earlyWatch, lateWatch, watchAtCompaction];
+    // This round trip gives any unexpected watch response time to arrive.
     await readRevision();
     expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
@@ -162,6 +164,7 @@ describe('watches', () => {
     await run('hold watches\nset a 1\nset a 2');
     watch.send({ progress_request: {} });
     await readRevision();
+    // This is longer than two progress notification intervals of 10 minutes.
     await run('run 21m');
     await readRevision();
     expect(watch.responses).toHaveLength(1);
@@ -172,10 +175,11 @@ describe('watches', () => {
     expect(listValues()).toEqual(['1', '2', '3'].map(toBase64));
   });
 
-  test('of the lock service are not affected', async () => {
+  test('that the lock service uses internally are not affected by faults', async () => {
     const { key } = Object(at((await lock()).responses, 0));
     const revision = await readRevision();
     const waiter = lock();
+    // The waiter is queued once it has written its own key, which increases the revision.
     while ((await readRevision()) === revision);
     await run(`hold watches\ndisconnect watches\nfail 1\ndel ${Buffer.from(key, 'base64').toString()}`);
     expect(await waiter).toMatchObject({ code: 0 });
@@ -200,7 +204,7 @@ describe('requests', () => {
     expect(await call(method, request)).toMatchObject({ code: isMatch ? UNAVAILABLE : 0 });
   });
 
-  test('do not use up a fault if they are background requests or come from commands', async () => {
+  test('do not consume an injected failure if they are keep-alives, status requests or watches, or come from script commands', async () => {
     await call('Lease/LeaseGrant', { TTL: '60', ID: '7' });
     await run('fail 2\nset b 1\nget b');
     expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
@@ -215,6 +219,7 @@ describe('requests', () => {
   test('lose their response only if they write keys and are applied', async () => {
     await run('lose response');
     expect(await call('Lease/LeaseGrant', { TTL: '5' })).toMatchObject({ code: 0 });
+    // Lease 9 does not exist, so this put fails with `NotFound` (5) and is not applied.
     expect(await call('KV/Put', { key: toBase64('a'), lease: '9' })).toMatchObject({ code: 5 });
     const outcomes = await Promise.all([put('a'), put('a')]);
     expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, 0]);
@@ -234,7 +239,7 @@ describe('requests', () => {
   });
 });
 
-test('"help" lists the commands, and an error points to it or suggests a valid command', async () => {
+test('"help" lists the commands, and the error for an invalid command refers to "help" or shows the correct usage', async () => {
   expect((await store.run('help')).text.split('\n')).toHaveLength(TEST_SERVER_COMMANDS.length);
   for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
     expect((await store.run(command)).text).toMatch(/"help" lists/);
@@ -259,7 +264,7 @@ describe('reset', () => {
     'expire x': 'expire 7',
   };
   const commands = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPTS[syntax] ?? syntax).filter(
-    (form) => !form.startsWith('expect ') && form !== 'compact 42',
+    (command) => !command.startsWith('expect ') && command !== 'compact 42',
   );
 
   test.each([
@@ -275,7 +280,7 @@ describe('reset', () => {
     await put('a');
     const revision = await readRevision();
     await run(script);
-    // Without a majority, this write still waits when the reset begins.
+    // If the script has left no majority, this write is still pending when the reset begins.
     const pendingPut = put('/jobs/late');
     await call('Maintenance/Alarm', {});
     await run('reset');
@@ -334,7 +339,7 @@ test('the NOSPACE alarm rejects every request that adds data, until the last ala
   expect(await callAlarm('GET')).toBeUndefined();
 });
 
-test('a snapshot contains the keys while one node is down, and fails when all nodes are down', async () => {
+test('a snapshot still succeeds and contains the keys while one node is down, but fails when all nodes are down', async () => {
   await put('key in a snapshot');
   await run('crash n1');
   const { responses } = await call('Maintenance/Snapshot', {});

@@ -50,10 +50,13 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
   await expect.poll(() => hasKey('session'), { timeout: 10_000 }).toBe(false);
 });
 
-test.each(['run', 'stop'])('a jump in time keeps the clock running or stopped, as "%s" left it', async (command) => {
-  await run(`${command}\nrun 62m\nrun until leader`);
-  expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
-});
+test.each(['run', 'stop'])(
+  'a jump in time does not change whether the clock is running, after "%s"',
+  async (command) => {
+    await run(`${command}\nrun 62m\nrun until leader`);
+    expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
+  },
+);
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',
@@ -67,7 +70,7 @@ test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   },
 );
 
-test('a request that needs an election moves a stopped clock until it gets its response', async () => {
+test('a request that needs an election advances a stopped clock until the response arrives', async () => {
   await putWithNewLease('session', '7', 5);
   await run('crash leader');
   const beforeMs = store.cluster.time.nowMs();
@@ -106,10 +109,12 @@ test('progress notifications follow the clock of the store', async () => {
   const watch = client.open('/etcdserverpb.Watch/Watch');
   watch.send({ create_request: { key: toBase64('a'), progress_notify: true } });
   await until('the watch is created', () => watch.responses.length === 1);
+  // The server sends a progress notification every 10 minutes.
   await run('run 31m');
   await until('the watch has three notifications', () => watch.responses.length === 4);
 });
 
+// The argument is a key, or a lease id in decimal or hexadecimal. A long number may be read either way.
 test.each([
   ['schlüssel 1', '77'],
   ['77', '77'],

@@ -1,7 +1,4 @@
-/**
- * Runs a test suite as a user would write it, without sleeping and with the npm package `etcd3`, which knows nothing of this
- * project.
- */
+/** Runs a test suite as a user would write it. The suite never sleeps, and uses the third-party etcd client `etcd3` from npm. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -104,12 +101,13 @@ test('an etcd test suite with leases, elections and partitions needs no sleep, a
   expect(await runSuite()).toEqual(firstRevisions);
 }, 120_000);
 
-test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock keeps pace with real time', async () => {
+test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock of the store does not run ahead of real time', async () => {
   const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   const [realStartMs, storeStartMs] = [performance.now(), store.cluster.time.nowMs()];
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
   const stream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
+  // Like etcd's clients, the test renews the lease after each third of its TTL.
   const renewalTimer = setInterval(() => stream.send({ ID: '7' }), 5000 / 3);
   onTestFinished(async () => {
     clearInterval(renewalTimer);
@@ -118,7 +116,7 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   });
   for (let i = 0; i < 10_000; i++)
     expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', lease: '7' })).code).toBe(0);
-  // Load on the machine cannot break this: it only makes the real time longer.
+  // A busy machine cannot make this check fail, because load only increases the real time.
   expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
 }, 120_000);
 
@@ -142,6 +140,7 @@ test('the history survives many writes, large values and full disks, until it re
   expect(await store.run('stop\ndisk n1 full\nset b 1')).toMatchObject({ kind: 'failed' });
   expect(await store.run('run 5s\ndisk n1 healthy\nrun 5s')).toMatchObject({ kind: 'ok' });
   expect(await hasFirstWrite()).toBe(true);
+  // These writes take the history past its limit of 64 MiB.
   for (let i = 0; i < 50; i++) await put(mebibyte);
   expect(await hasFirstWrite()).toBe(false);
 }, 120_000);
@@ -156,6 +155,7 @@ test('no call ends with `DeadlineExceeded` before its deadline, because the Go c
   await store.run('delay 1000 1h');
   const measureCall = async (): Promise<number> => {
     const sentAtMs = performance.now();
+    // In `grpc-timeout`, the unit `m` means milliseconds. Status code 4 is `DeadlineExceeded`.
     const { code } = await client.call('/etcdserverpb.KV/Put', { key: 'YQ==' }, { 'grpc-timeout': '490m' });
     expect(code).toBe(4);
     return performance.now() - sentAtMs;
@@ -164,6 +164,6 @@ test('no call ends with `DeadlineExceeded` before its deadline, because the Go c
   const calls = [measureCall()];
   const sendTimer = setInterval(() => calls.push(measureCall()), 20);
   await calls[0]?.finally(() => clearInterval(sendTimer));
-  // Load on the machine cannot break this: it only makes the calls longer.
+  // A busy machine cannot make this check fail, because load only makes the calls take longer.
   expect(Math.min(...(await Promise.all(calls)))).toBeGreaterThan(490);
 });

@@ -77,7 +77,7 @@ test('time stays stopped while a watch waits, and the same requests give the sam
   await otherStore.stop();
 });
 
-test('another node leads after two seconds without the leader, and no client loses its connection', async () => {
+test('another node leads after the leader was isolated for two seconds, and a client keeps its connection', async () => {
   expect(await run('run until leader n1')).toMatch(/^200/);
   const client = connectTo();
   await put(client, 'a');

@@ -17,7 +17,10 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
-/** Writes to an isolated leader, and returns the state of that write after each command. */
+/**
+ * Writes to an isolated leader, and then runs the commands, in which `LEADER` stands for that leader. Returns the state of the
+ * write after each command. The state `logged` is followed by the nodes whose logs contain the write.
+ */
 async function trackWrite(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const executor = new Executor(cluster);

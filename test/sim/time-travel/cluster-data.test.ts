@@ -39,7 +39,7 @@ async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<
     const parsed = parseCommand(line);
     if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.message}`);
     const result = executor.perform(parsed.action);
-    // All other commands complete while later lines let time run.
+    // Only `run` and `undo` are awaited. The other commands complete during a later `run`.
     if (/^(run|undo)/.test(line)) await result;
     else result.catch(() => undefined);
     // Real commands arrive in separate iterations of the event loop.

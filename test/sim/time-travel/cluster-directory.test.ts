@@ -74,7 +74,7 @@ describe('the data directory of a VirtualCluster', () => {
     },
   );
 
-  test('lets the other nodes reject a node that has lost its data between two runs', async () => {
+  test('lets the other nodes reject a node whose data was deleted between two runs', async () => {
     const dataDir = createTempDirectory();
     const first = await startCluster({ dataDir, nodes: 3 });
     await first.client().set('color', 'red');

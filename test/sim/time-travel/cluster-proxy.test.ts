@@ -8,7 +8,9 @@ import { TestStore, type TestStoreOptions } from '../../../src/sim/script/test-s
 import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 
+/** The key "a" in base64. */
 const KEY = 'YQ==';
+/** With this gRPC metadata, etcd fails a call at once if there is no leader. */
 const NEEDS_LEADER = { hasleader: 'true' };
 
 async function startStore(options: Partial<TestStoreOptions> = {}) {
@@ -62,12 +64,13 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
 });
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
-  'writes in flight take effect once and a watch sees each once, whenever the fault "%s" hits the leader',
+  'a write in flight takes effect once and a watch sees it once, at whatever moment the fault "%s" hits the leader',
   async (fault) => {
     const { store, run, put, watch } = await startStore();
     const { cluster } = store;
     const listVersions = watch();
     await put();
+    // Each round injects the fault 1 ms later after the request. The slow links spread the steps of the write over that time.
     for (const delayMs of countTo(12)) {
       for (const from of countTo(3))
         for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
@@ -96,6 +99,7 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
     const listVersions = watch();
     await put();
     await run(`${fault}\nrun 3s`);
+    // Status code 14 is `Unavailable`.
     expect(await put()).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
     const timedOutPut = await client.call('/etcdserverpb.KV/Put', { key: KEY }, { 'grpc-timeout': '5S' });
     expect(timedOutPut).toMatchObject({ code: 14, message: 'etcdserver: request timed out' });
@@ -114,6 +118,7 @@ test('a watch continues after the disks were full, and after its last event was 
   const { client, run, put, watch } = await startStore();
   const listVersions = watch();
   await put();
+  // These writes to another key ("b") move the revision past the last event of the watch.
   for (let i = 0; i < 3; i++) await client.call('/etcdserverpb.KV/Put', { key: 'Yg==' });
   expect(await client.call('/etcdserverpb.KV/Compact', { revision: '5' })).toMatchObject({ code: 0 });
   await run('crash leader\nrun until leader\nrestart all\nrun 2s\ndisk n1 full\ndisk n2 full\ndisk n3 full');
@@ -129,6 +134,7 @@ test('requests get responses while a reset replaces all nodes', async () => {
   await run('wipe n2');
   const state = { isReset: false };
   const writers = countTo(4).map(async () => {
+    // A put either succeeds (0) or fails with `Unavailable` (14).
     while (!state.isReset) expect([0, 14]).toContain((await put()).code);
   });
   await run('reset');
@@ -152,7 +158,7 @@ test('the members have the advertised URLs, or else the address that the client 
   ]);
 });
 
-test('two stores with the same seed differ only in their cluster and session ids', async () => {
+test('two stores with the same seed have different cluster and session ids, but the same run hash', async () => {
   const [one, other] = [await startStore(), await startStore()];
   await expect(connect([one.address, other.address])).rejects.toMatchObject({ code: 'other_cluster' });
   const sessions = [await sendLine(one.address, 'OpenSession'), await sendLine(other.address, 'OpenSession')];

@@ -34,7 +34,7 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
   );
 }
 
-/** Returns the contents of the files that would survive any power cut as hex, by path. */
+/** Returns the contents of the durable files as hex, by path. A file is durable if it would survive any power cut. */
 function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'worst');
   const files: (readonly [string, string])[] = [];

@@ -1,4 +1,4 @@
-/** Tests election timers in a simulated cluster: the command `timeout`, and runs without the extensions to the paper. */
+/** Tests election timers in a simulated cluster: the command `timeout`, and runs without the extensions to the Raft paper's algorithm, such as pre-vote. */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
@@ -19,7 +19,7 @@ function listRoles(cluster: VirtualCluster): readonly string[] {
   return cluster.view().nodes.map(({ status }) => `${status?.raft.role} ${status?.raft.term}`);
 }
 
-test('"timeout" makes a candidate at once, which deposes a live leader', async () => {
+test('"timeout" turns a follower into a candidate at once, and that candidate deposes a live leader', async () => {
   const cluster = await startCluster({ nodes: 3, seed: 1, timeoutOrder: [1], extensions: [] });
   await runCommands(cluster, 'run until leader n1; run 70ms; timeout n3');
   expect(listRoles(cluster)).toEqual(['leader 1', 'follower 1', 'candidate 2']);

@@ -43,7 +43,7 @@ describe('PastViews', () => {
     expect(forwardTimes).toEqual([1, 2, 5, undefined]);
   });
 
-  test('continues from a position, and forgets all later views', () => {
+  test('can continue from a past position, and then forgets all later views', () => {
     const past = createPastViews(10, [2, 5]);
     past.showPosition(createPosition(6));
     expect(past.position).toEqual(createPosition(6));
@@ -62,7 +62,7 @@ describe('PastViews', () => {
     expect(past.shownView?.atMs).toBe(5);
   });
 
-  test('stores unchanged parts only once', () => {
+  test('shares unchanged objects between consecutive views', () => {
     const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
@@ -77,6 +77,7 @@ describe('PastViews', () => {
 
   test('discards the oldest views when it is full', () => {
     const past = createPastViews(5000, []);
+    // Without events, this goes back to the oldest view. Between 1,800 and 2,000 views are kept.
     past.stepBack('event');
     expect(past.shownView?.atMs).toBeGreaterThan(2900);
     expect(past.shownView?.atMs).toBeLessThan(3300);

@@ -21,6 +21,7 @@ test('a recording returns the actions before a position, however many there are'
   });
   for (const recorded of actions) recording.add(recorded);
   expect(recording.count).toBe(2500);
+  // A recording packs its actions in batches of 1,000, so these counts lie around the end of a batch.
   for (const actionCount of [0, 999, 1000, 1001, 2500]) {
     const position = { step: 0, atMs: 0, actionCount, hash: '' };
     expect(recording.listActionsBefore(position)).toEqual(actions.slice(0, actionCount));

@@ -112,7 +112,7 @@ describe('a run as text', () => {
     expect(cluster.node(1).state).toBe('running');
   });
 
-  test('preserves the mutant, the single-entry option and power cuts', async () => {
+  test('preserves the mutant, the `singleEntries` option and power cuts', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
     const setup = {
       nodes: 3,
@@ -134,6 +134,7 @@ describe('a run as text', () => {
     expect(run).toMatchObject(setup);
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
+    // The mutant does not sync its log, so the write was lost in the power cut.
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
     // The next run has correct nodes again.
     await cluster.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1] });
@@ -146,7 +147,7 @@ describe('a run as text', () => {
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 
-  test('does not grow with the time that a watch is open, and is the same in a replay without the watch', async () => {
+  test('does not grow while a watch stays open, and replays to the same hash without the watch', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
     const executor = await runCommands(first, ['run until leader']);
     const client = first.client();
@@ -227,6 +228,7 @@ describe('a run as text', () => {
     expect(await readRejection(text.replace('okv1', 'okv2'))).toContain(
       'format 2, and this version of oxide-kv knows format 1',
     );
+    // This offset lies in the body, after the prefix "okv1.".
     const offset = 8;
     const otherCharacter = text[offset] === 'A' ? 'B' : 'A';
     expect(await readRejection(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain('damaged');
@@ -237,7 +239,7 @@ describe('a run as text', () => {
     );
   });
 
-  test('is rejected if it contains an impossible action, and the nodes stop', async () => {
+  test('fails to replay if it contains an impossible action', async () => {
     const start = { kind: 'start', node: 1, bootMs: 0 } as const;
     const faults = { blocked: true };
     for (const actions of [

@@ -1,4 +1,4 @@
-/** Tests the checks of the safety properties, on hand-written frames and on real nodes with one rule switched off. */
+/** Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off. */
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
@@ -59,8 +59,8 @@ describe('findViolation()', () => {
     ['two leaders of different terms', 'L1 | L2'],
     ['a leader that takes a snapshot', 'L1 1a 1b c2', 'L1 s2 c2'],
     ['a leader that loses an unsynced entry in a crash', 'L1 1a 1b | F1 1a 1b', 'X1 1a | F1 1a 1b'],
-    ['an old leader without a later commit', 'L1 1a | L2 2b c1'],
-    ['an old entry that is committed after an earlier leader lacked it', 'L4 2a 4c c2 | L3 3b'],
+    ['an old leader that lacks an entry committed in a later term', 'L1 1a | L2 2b c1'],
+    ['a leader of term 3 that lacks an entry of term 2, which is committed only in term 4', 'L4 2a 4c c2 | L3 3b'],
     ['a new leader with the entry in its snapshot', 'L1 1a 1b c2 | F1', 'X1 1a 1b | L2 s2 2c'],
     ['an uncommitted entry that is overwritten', 'F1 1a | L2 2b', 'F2 2b c1 a1 | L2 2b c1 a1'],
   ])('accepts %s', (_, ...frames) => expect(findViolation(frames.map(parseFrame))).toBeUndefined());
@@ -71,6 +71,8 @@ const WRITE_SCRIPT = `${ELECTION_SCRIPT}; set x 1; run 80ms`;
 const DIVERGENCE_SCRIPT = `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
 
 describe('a rule that is switched off', () => {
+  // The columns are the mutant, the property that it violates, the number of nodes, the script, and the message whose arrival
+  // causes the violation. The message is undefined if a response to a client reveals the violation.
   test.each([
     ['half-is-a-majority', 'Election Safety', 4, 'partition n1 n3 | n2 n4', 'RequestVote reply'],
     [

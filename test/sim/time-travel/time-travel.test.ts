@@ -1,4 +1,7 @@
-/** Tests undo and actions in the past, for which the run is replayed up to that moment and branches off. */
+/**
+ * Tests undo, and actions that the user takes while viewing the past. Both replay the run up to that moment, and continue it
+ * differently from there.
+ */
 import { connect } from 'node:net';
 import { once } from 'node:events';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -66,7 +69,7 @@ describe('TimeTravel', () => {
     await user.run('run until leader n2');
     const { cluster } = await User.start({ ...setup });
     expect(cluster.hash).toBe(user.cluster.hash);
-    // The shared text is the same, too.
+    // The text from `share` contains the new setup, too.
     const { text } = await user.run('share');
     expect(await decodeRun(text)).toMatchObject(setup);
     // Stepping back never shows the previous run.
@@ -127,6 +130,7 @@ describe('TimeTravel', () => {
     cluster.time.control('eventBack');
     for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.control('turnBack');
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
+    // The ids 1, 2 and 3 add up to 6.
     const thirdNode = 6 - firstLeader - secondLeader;
     await user.run(`isolate n${thirdNode}`);
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
@@ -156,7 +160,7 @@ describe('TimeTravel', () => {
     expect(cluster.view().nodes).toEqual(nodes);
   });
 
-  test('a step command resolves only when the step is complete, even if a slow machine splits it into many time slices', async () => {
+  test('the command "next" resolves only when its step is complete, even if a slow machine splits the step into many time slices', async () => {
     const user = await User.start();
     let nowMs = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 100));

@@ -1,4 +1,4 @@
-/** Tests that the trace of a simulated cluster matches its run, and does not change it. */
+/** Tests that the trace of a simulated cluster matches its run, and that tracing does not change the run. */
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
@@ -63,7 +63,7 @@ describe('a trace', () => {
     }),
   );
 
-  test('follows a single message that is held, duplicated and dropped by its selector', () =>
+  test('tracks one message while commands hold, duplicate and drop it by its selector', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       await runCommands(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
       const listPendingToN2 = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
@@ -99,6 +99,7 @@ describe('a trace', () => {
             );
             const { term, commit, first, last } = status.raft;
             expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
+            // The status of a node contains only the last 16 entries of its log.
             expect(log.slice(-16)).toMatchObject(
               status.local.log.map((entry) => ({ index: entry.index, term: entry.term })),
             );
@@ -116,7 +117,7 @@ describe('a trace', () => {
       }),
   );
 
-  test('follows undo, an action in the past, a shared run and a restart', () =>
+  test('stays consistent with the run after undo, an action in the past, a replay of the shared run, and a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       const { time } = executor;
       await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);

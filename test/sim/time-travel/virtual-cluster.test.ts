@@ -191,7 +191,7 @@ describe('VirtualCluster', () => {
     await student.stepUntil(() => student.isDone('set color red'));
   });
 
-  test('starts in a process that has nothing else to do', () => {
+  test('finishes starting in a process whose event loop has nothing else to keep it alive', () => {
     const program = new URL('../../../dist/src/sim/time-travel/virtual-cluster.js', import.meta.url);
     const script = `const { VirtualCluster } = await import('${program.href}');
       const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });

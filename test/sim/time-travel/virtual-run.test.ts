@@ -53,7 +53,7 @@ function write(run: VirtualRun, id: number): void {
 }
 
 /**
- * Performs a crash, a partition and writes at fixed virtual times. It also sets client alarms, which a replay does not have.
+ * Performs writes, a crash and a partition at fixed virtual times. The writes are sent from timers, which a replay does not set.
  *
  * @param firstStep the step to begin with, so that a replayed run can continue as the original did
  * @returns the position before each step, and the final position
@@ -81,6 +81,7 @@ describe('VirtualRun', () => {
     expect(run.position).toEqual(finalPosition);
     await run.replay(createHost(), finalPosition);
     expect(run.position).toEqual(finalPosition);
+    // This position lies between the isolation in step 10 and the healing in step 14.
     const partitionedPosition = at(positions, 12);
     await run.replay(createHost(), partitionedPosition);
     expect(run.position).toEqual(partitionedPosition);
@@ -91,6 +92,7 @@ describe('VirtualRun', () => {
     const run = startRun();
     const positions = runScenario(run);
     for (let i = 0; i < 100; i++) {
+      // Multiples of 7 visit all 20 steps, jumping both back and forward.
       const firstStep = (i * 7) % 20;
       await run.replay(createHost(), at(positions, firstStep));
       expect(runScenario(run, firstStep)).toEqual(positions.slice(firstStep));

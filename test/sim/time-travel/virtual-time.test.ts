@@ -6,7 +6,8 @@ test('runFor() lets pending promises continue before any time passes', async () 
   onTestFinished(() => cluster.stop());
   const { time } = cluster;
   const startMs = time.nowMs();
-  // A command begins like this, a few promises after the call. Its start must not depend on the speed of the machine.
+  // Like this callback, a command starts a few microtasks after it is called. Its virtual start time must not depend on the speed
+  // of the machine.
   const commandStartMs = Promise.resolve()
     .then(() => Promise.resolve())
     .then(() => time.nowMs());

@@ -38,7 +38,7 @@ const isOneOf =
 /** Returns a function that gives the id of the request that is committed at a log index. */
 const lookUpIn = (idByIndex: Readonly<Record<number, number>>) => (index: number) => idByIndex[index];
 
-const createCommitted = (id: number | undefined, index: number) =>
+const createCommittedOutcome = (id: number | undefined, index: number) =>
   ({ id: id ?? 0, ok: true, kind: 'committed', index }) as const;
 
 describe('ModelLog', () => {
@@ -113,7 +113,7 @@ describe('applyPromotions()', () => {
 });
 
 describe('Replica', () => {
-  it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
+  it('uses the last reported configuration, and ignores configurations that a snapshot in the same output supersedes', () => {
     const node = new Replica(1, initialConfig);
     node.handleConfigEvent(createConfigEvent(7, 'appended', 1, 2), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
@@ -141,14 +141,18 @@ describe('RequestTracker', () => {
   it('detects a response that is duplicated, from another node, of the wrong kind, or contradicted by the log', () => {
     const requests = new RequestTracker();
     const [id1, id2, id3, id4] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
-    requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }));
-    expect(() => requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }))).toThrow('answered twice');
-    expect(() => requests.recordOutcome(2, createCommitted(id2, 6), lookUpIn({ 6: 2 }))).toThrow('which went to n1');
-    expect(() => requests.recordOutcome(1, createCommitted(id2, 6), lookUpIn({ 6: 9 }))).toThrow('where 9 is');
+    requests.recordOutcome(1, createCommittedOutcome(id1, 5), lookUpIn({ 5: 1 }));
+    expect(() => requests.recordOutcome(1, createCommittedOutcome(id1, 5), lookUpIn({ 5: 1 }))).toThrow(
+      'answered twice',
+    );
+    expect(() => requests.recordOutcome(2, createCommittedOutcome(id2, 6), lookUpIn({ 6: 2 }))).toThrow(
+      'which went to n1',
+    );
+    expect(() => requests.recordOutcome(1, createCommittedOutcome(id2, 6), lookUpIn({ 6: 9 }))).toThrow('where 9 is');
     expect(() =>
       requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, lookUpIn({})),
     ).toThrow('was answered readable');
     requests.recordOutcome(1, { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, lookUpIn({}));
-    expect(() => requests.recordCommit(id4 ?? 0, 8)).toThrow('was refused and is committed');
+    expect(() => requests.recordCommit(id4 ?? 0, 8)).toThrow('was rejected but is committed');
   });
 });

@@ -138,7 +138,7 @@ function createEntry(index: number, term: number): Entry {
   return makeEntry({ index, term, kind: 'command', payload: encodeCommand(index, new Uint8Array()) });
 }
 
-/** The `log` profile exists to find these bugs, which the core and the log once had. */
+/** The core and the log once had the following bugs. The fuzzer's `log` profile exists to find bugs like them. */
 describe('the comparison detects a log', () => {
   it('that keeps old entries before a snapshot that conflicts with them', () => {
     const { node, realLog } = new Follower('tail');

@@ -53,7 +53,8 @@ describe('runCore()', () => {
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
     const injectedNumbers = listInjectedFaults(1, []);
     expect(injectedNumbers.length).toBeGreaterThan(2);
-    // Whether a fault can be injected depends on the faults before it, so the exact comparison omits the last one.
+    // Omitting a fault can change which later faults can be injected. Only omitting the last fault has an exactly predictable
+    // result.
     expect(listInjectedFaults(1, injectedNumbers.slice(-1))).toEqual(injectedNumbers.slice(0, -1));
     const numbersWithoutFirst = listInjectedFaults(1, injectedNumbers.slice(0, 1));
     expect(numbersWithoutFirst).not.toContain(injectedNumbers[0]);
