@@ -56,6 +56,8 @@ function generateKeyValues(
 function checkPage(file: Buffer, page: number, visitedPages: Set<number>): string | undefined {
   const start = page * PAGE_BYTES;
   expect(file.readBigUInt64LE(start)).toBe(BigInt(page));
+  // The page header has 16 bytes: the page number (8), the flags (2), the element count (2) and the number of overflow pages (4).
+  // The elements follow, with 16 bytes each.
   const [flags, count, overflow] = [
     file.readUInt16LE(start + 8),
     file.readUInt16LE(start + 10),
@@ -103,6 +105,7 @@ describe('encodeBoltFile()', () => {
     for (const { name, keyValues: expected } of buckets)
       expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
     expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
+    // Pages 0 and 1 are the meta pages, and page 2 is the free list. The root page number is at offset 16 after the page header.
     const visitedPages = new Set([0, 1, 2]);
     checkPage(file, Number(file.readBigUInt64LE(16 + 16)), visitedPages);
     expect(visitedPages.size).toBe(file.length / PAGE_BYTES);
@@ -117,6 +120,7 @@ test('BoltReader never reads past the end of a damaged file', () => {
   for (let i = 0; i < 100; i++) {
     const damagedFile = Buffer.from(file);
     const page = random.int(2, file.length / PAGE_BYTES - 1);
+    // These offsets cover the page header after the page number, and the first elements.
     for (let byte = 0; byte < 3; byte++) damagedFile[page * PAGE_BYTES + random.int(8, 48)] = random.int(0, 255);
     try {
       expect(formatKeyValues(createReader(damagedFile).readBucket('key')).length).toBeLessThan(10_000);

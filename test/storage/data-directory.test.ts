@@ -62,7 +62,7 @@ describe('DataDirectory', () => {
     );
   });
 
-  test('open() works below a directory that may not be read', () => {
+  test('open() works below a directory for which it has no read permission', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('/var/data');
     fs.intercept = (call) =>
@@ -162,7 +162,7 @@ describe('DataDirectory', () => {
     );
   });
 
-  test('open() accepts an empty directory that is locked, and the root of a new volume', () => {
+  test('open() accepts a directory that contains only a lock file and the lost+found of a new volume', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory(`${PATH}/lost+found`);
     fs.overwriteFile(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
@@ -201,7 +201,7 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
-  test('a directory opens after a power cut at any call of its creation, and keeps an incarnation that was returned', () => {
+  test('a directory opens after a power cut at any call of its creation, and keeps its incarnation if open() had returned', () => {
     let powerCutCount = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
@@ -225,6 +225,7 @@ describe('DataDirectory', () => {
       }
       if (isDone) break;
     }
+    // Creation makes more than 15 calls, and each is tested with 12 seeds.
     expect(powerCutCount).toBeGreaterThan(12 * 15);
   });
 

@@ -96,7 +96,7 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-/** Creates a disk whose file `f` durably holds "old". */
+/** Creates a disk whose file `f` durably holds "old". This makes the first write call and the first sync call on that disk. */
 function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
   const file = fs.open('f', 'create');
@@ -241,6 +241,7 @@ describe('CrashFileSystem', () => {
   });
 
   test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
+    // The second case first truncates to a different size, so the final truncation is a real change and becomes durable.
     for (const sizes of [[1], [2, 1]]) {
       const { fs, file } = createDiskWithFile();
       fs.intercept = failNthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');

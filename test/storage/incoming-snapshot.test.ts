@@ -52,6 +52,7 @@ describe('IncomingSnapshot', () => {
       writeRange(50, 150),
       writeRange(150, 300),
     ]).toEqual([100, 100, 100, 150, 300]);
+    // This part would end one byte beyond the end of the snapshot, so it is ignored.
     incoming.write(300, new Uint8Array(bytes.length - 299));
     expect(incoming.receivedBytes).toBe(300);
     expect(() => incoming.verify()).toThrow('Only a complete snapshot');
@@ -72,7 +73,7 @@ describe('IncomingSnapshot', () => {
     },
   );
 
-  test('resumes after a restart or a power cut, and keeps only bytes that were sent', () => {
+  test('resumes after a restart or a power cut, and every byte that it keeps is correct', () => {
     // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = splitIntoSlices(bytes);
@@ -123,7 +124,7 @@ describe('IncomingSnapshot', () => {
     expect(verifyAll(incoming)).toBe('damaged');
   });
 
-  test('reports a newer format as `newer`, not as damage', () => {
+  test('reports a newer format as `newerFormat`, not as damage', () => {
     const bytes = buildSnapshotBytes({ ...POSITION, format: 3 }, []);
     const incoming = openIncoming(newDisk(), bytes);
     incoming.write(0, bytes);

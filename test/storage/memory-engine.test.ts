@@ -27,7 +27,7 @@ function createSubject(): EngineSubject {
 /** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
 function createReloadingSubject(random: Random): EngineSubject {
   const engine = new MemoryEngine();
-  let horizon = 0;
+  let compactedRevision = 0;
   let iteratorCount = 0;
   const countIterator = (iterator: IterableIterator<Version>): IterableIterator<Version> => {
     iteratorCount += 1;
@@ -42,7 +42,7 @@ function createReloadingSubject(random: Random): EngineSubject {
       changes: (...args) => countIterator(engine.changes(...args)),
       collectHistory: (revision) => engine.collectHistory(revision),
       compact: (revision) => {
-        horizon = Math.max(horizon, revision);
+        compactedRevision = Math.max(compactedRevision, revision);
         engine.compact(revision);
       },
       doBackgroundWork: () => engine.doBackgroundWork(),
@@ -53,7 +53,7 @@ function createReloadingSubject(random: Random): EngineSubject {
     doBackgroundWork: () => {
       if (iteratorCount > 0 || random.chance(0.5)) return;
       engine.replace([...engine.freeze()].flat());
-      engine.compact(horizon);
+      engine.compact(compactedRevision);
     },
     close: () => engine.clear(),
   };
@@ -80,21 +80,24 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
   return { engine, model };
 }
 
-/** Returns the versions that a compaction to `horizon` must keep, sorted by key and then from newest to oldest. */
-function listRetained(model: FullHistoryEngine, horizon: number): readonly string[] {
-  return listRetainedWithTombstones(model, horizon)
-    .filter(({ revision, version }) => revision > horizon || version > 0)
+/** Returns the versions that a compaction to `compactedRevision` must keep, sorted by key and then from newest to oldest. */
+function listRetained(model: FullHistoryEngine, compactedRevision: number): readonly string[] {
+  return listRetainedWithTombstones(model, compactedRevision)
+    .filter(({ revision, version }) => revision > compactedRevision || version > 0)
     .map(describeVersion);
 }
 
-/** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
-function listRetainedWithTombstones(model: FullHistoryEngine, horizon: number): readonly Version[] {
+/**
+ * Works like `listRetained`, but also includes a compacted tombstone if its key has a newer version. The engine drops such a
+ * tombstone only when the compacted revision reaches that newer version.
+ */
+function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
   const retained: Version[] = [];
   let successor: Version | undefined;
   for (const version of model.changes(ALL_KEYS, 0, NOW)) {
     if (successor?.key !== version.key) successor = undefined;
-    const isSuperseded = successor !== undefined && successor.revision <= horizon;
-    if (!isSuperseded && (successor !== undefined || version.revision > horizon || version.version > 0))
+    const isSuperseded = successor !== undefined && successor.revision <= compactedRevision;
+    if (!isSuperseded && (successor !== undefined || version.revision > compactedRevision || version.version > 0))
       retained.push(version);
     successor = version;
   }
@@ -117,13 +120,13 @@ describe('MemoryEngine', () => {
     expect(engine.get('y', NOW)).toBeUndefined();
   });
 
-  test('work() drops exactly the versions that compact() allows, and counts the remaining ones', () => {
-    for (const horizon of [0, 1, 100, 777, 2000]) {
+  test('doBackgroundWork() drops exactly the versions that compact() allows, and the statistics count the remaining ones', () => {
+    for (const compactedRevision of [0, 1, 100, 777, 2000]) {
       const { engine, model } = createFilledEngine('drop', 2000);
-      engine.compact(horizon);
+      engine.compact(compactedRevision);
       engine.compact(0);
       finishWork(engine);
-      const retained = listRetainedWithTombstones(model, horizon);
+      const retained = listRetainedWithTombstones(model, compactedRevision);
       expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(retained.map(describeVersion));
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
@@ -133,7 +136,7 @@ describe('MemoryEngine', () => {
     }
   });
 
-  test('work() is done in bounded slices', () => {
+  test('each call of doBackgroundWork() does a bounded amount of work', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     for (let i = 0; i < 20_000; i++) {
@@ -146,11 +149,12 @@ describe('MemoryEngine', () => {
     expect(engine.doBackgroundWork()).toBe(true);
     expect(versionsBefore - engine.versionCount).toBeLessThan(2000);
     expect(finishWork(engine)).toBeGreaterThan(15);
+    // About one version remains for each of the 1,001 keys.
     expect(engine.versionCount).toBeLessThan(1100);
     expect(engine.doBackgroundWork()).toBe(false);
   });
 
-  test('an open iterator blocks work() only until it ends', () => {
+  test('an open iterator keeps its versions from being dropped, but only until it ends', () => {
     const { engine, model } = createFilledEngine('held', 1000);
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
@@ -178,11 +182,11 @@ describe('MemoryEngine', () => {
     expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([describeVersion(model.get('5', NOW))]);
   });
 
-  test('freeze() yields what a compaction would keep, despite puts and drops while it is read', () => {
-    for (const horizon of [0, 3000, 10_000]) {
+  test('freeze() yields the versions that a compaction would keep, even if versions are added and dropped during the iteration', () => {
+    for (const compactedRevision of [0, 3000, 10_000]) {
       const { engine, model } = createFilledEngine('frozen', 10_000);
-      const expected = listRetained(model, horizon);
-      engine.compact(horizon);
+      const expected = listRetained(model, compactedRevision);
+      engine.compact(compactedRevision);
       const writer = new VersionWriter([engine], 10_000);
       const actual: string[] = [];
       for (const versions of engine.freeze()) {
@@ -215,6 +219,7 @@ describe('MemoryEngine', () => {
       writer.nextRevision();
       writer.put(String(i), encodeUtf8(''));
     }
+    // One batch covers up to 1,024 versions.
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });
 

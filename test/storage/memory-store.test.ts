@@ -105,6 +105,7 @@ describe('MemoryStore', () => {
     fs.intercept = undefined;
     store.engine.compact(100);
     finishWork(store.engine);
+    // At most one version remains for each of the 61 keys.
     expect(store.engine.versionCount).toBeLessThan(62);
     saveCheckpoint(store, { index: 1, term: 1 });
   });
@@ -137,7 +138,7 @@ describe('MemoryStore', () => {
     }
   });
 
-  test('begin() rejects an older index, a concurrent checkpoint, and reserved header fields', () => {
+  test('beginCheckpoint() rejects an index that does not increase, a concurrent checkpoint, and reserved header fields', () => {
     const store = openStore(newDisk());
     saveCheckpoint(store, { index: 5, term: 1 });
     expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('index must increase');

@@ -39,6 +39,7 @@ describe('a newer format', () => {
   test('is rejected in a log segment, and is not reported as damage', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
+    // The format version is at offset 8 of the header, and the checksum is at offset 20.
     view.setUint32(8, 9, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     const fs = new CrashFileSystem();

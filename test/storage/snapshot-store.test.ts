@@ -156,11 +156,12 @@ describe('SnapshotStore', () => {
         const index = readNewest(openStore(crashedFs))?.meta.index;
         expect(isSaved ? [9] : [5, 9]).toContain(index);
         expect(crashedFs.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([]);
-        // The recovered snapshot is durable, and another can be saved.
+        // The recovered snapshot is durable.
         expect(readNewest(openStore(crashWorstCase(crashedFs)))?.meta.index).toBe(index);
       }
       if (isDone) break;
     }
+    // Saving makes more than 7 calls, and each is tested with 12 seeds.
     expect(powerCuts).toBeGreaterThan(12 * 7);
   });
 
@@ -312,7 +313,7 @@ describe('SnapshotStore', () => {
     );
   });
 
-  test('a new store keeps an incoming snapshot, unless it is older than the newest snapshot', () => {
+  test('an incoming snapshot survives a restart, and is removed once a snapshot with at least its index is saved', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));

@@ -321,6 +321,7 @@ function runRandomOperations(seed: string): {
 }
 
 test('a tree that is closed before it commits a background compaction leaves no files behind', () => {
+  // This seed once revealed the bug that the title describes.
   runRandomOperations('fresh/481922');
 });
 
@@ -329,6 +330,7 @@ test('a tree returns the same read results as the model throughout random operat
   const total = { restarts: 0, installs: 0, checks: 0 };
   const runCount = scaleIterations(80);
   for (let i = 0; i < runCount; i++) {
+    // The first 60 seeds are fixed, and the others differ from run to run.
     const seed = i < 60 ? `life/${i}` : `fresh/${seedBase + i}`;
     try {
       const { restarts, installs, checks } = runRandomOperations(seed);

@@ -82,7 +82,7 @@ describe('LsmStore', () => {
   });
 
   test.each([
-    ['their removal is requested', (fs: CrashFileSystem) => openStore(fs).close()],
+    ['removeOrphans() is called', (fs: CrashFileSystem) => openStore(fs).close()],
     [
       'something is written',
       (fs: CrashFileSystem) => {
@@ -104,7 +104,8 @@ describe('LsmStore', () => {
     const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
-    // The truncated manifest is valid, and describes a tree that was never saved.
+    // Truncating the manifest to its first record leaves a valid manifest that describes an empty tree, so all files become
+    // orphans.
     fs.overwriteFile(path, fs.peekFile(path).slice(0, baseBytes));
     openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
@@ -180,10 +181,10 @@ describe('LsmStore', () => {
 });
 
 /**
- * Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. With `shouldSaveHorizon`, a
- * checkpoint makes the new compaction horizon durable.
+ * Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. With
+ * `shouldSaveCompactedRevision`, a checkpoint makes the new compacted revision durable.
  */
-function createCompactedStore(shouldSaveHorizon: boolean) {
+function createCompactedStore(shouldSaveCompactedRevision: boolean) {
   const { store, writer, model, fs, index } = createFilledStore(TINY_OPTIONS, { keys: 30 });
   for (let key = 0; key < 30; key += 2) {
     writer.nextRevision();
@@ -192,15 +193,15 @@ function createCompactedStore(shouldSaveHorizon: boolean) {
   const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
   saveCheckpoint(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
-  if (shouldSaveHorizon) saveCheckpoint(store, { index: index + 2, term: 1 });
+  if (shouldSaveCompactedRevision) saveCheckpoint(store, { index: index + 2, term: 1 });
   const countBeforeWork = countVersions();
   finishWork(store.engine);
-  return { fs, store, writer, model, before: countBeforeWork, versions: countVersions };
+  return { fs, store, writer, model, countBeforeWork: countBeforeWork, countVersions: countVersions };
 }
 
 describe('history', () => {
-  test('is dropped in the background once it is below the horizon, along with deleted keys', () => {
-    const { store, writer, model, versions, fs } = createCompactedStore(true);
+  test('is dropped in the background once it is below the compacted revision, along with deleted keys', () => {
+    const { store, writer, model, countVersions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
     for (let i = 0; i < TINY_OPTIONS.level0Tables; i++) {
       writer.nextRevision();
@@ -209,21 +210,21 @@ describe('history', () => {
     }
     finishWork(store.engine);
     const liveVersions = [...model.scan(ALL_KEYS, NOW)];
-    expect(versions()).toBe(liveVersions.length);
+    expect(countVersions()).toBe(liveVersions.length);
     expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
     expectFilesMatchManifest(fs);
   });
 
-  test('is kept until a checkpoint with the new horizon is durable, because a restart may read it again', () => {
-    const { store, fs, before, versions } = createCompactedStore(false);
-    expect(versions()).toBe(before);
+  test('is kept until a checkpoint has saved the new compacted revision, because a restart may read the history again', () => {
+    const { store, fs, countBeforeWork, countVersions } = createCompactedStore(false);
+    expect(countVersions()).toBe(countBeforeWork);
     const results = collectResults(store.engine);
     store.close();
     expect(collectResults(openStore(fs).engine)).toEqual(results);
   });
 
-  test('is dropped from a memtable during its flush if it is below the horizon', () => {
+  test('is dropped from a memtable during its flush if it is below the compacted revision', () => {
     const fs = newDisk();
     const store = openStore(fs, { ...TINY_OPTIONS, memtableBytesMax: 1_000_000 });
     const writer = new VersionWriter([store.engine]);
@@ -233,6 +234,7 @@ describe('history', () => {
     }
     store.engine.compact(490);
     saveCheckpoint(store, { index: 1, term: 1 });
+    // The revisions 490 to 500 remain.
     expect([...store.engine.changes(ALL_KEYS, 0, NOW)].length).toBe(11);
     expect(store.engine.get('hot', 490)?.revision).toBe(490);
   });
@@ -292,7 +294,7 @@ describe('back-pressure', () => {
     expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtBegin);
   });
 
-  test('when a flush that a put forced fails, the put succeeds and the checkpoint writer throws the error', () => {
+  test('if a put forces a flush and that flush fails, the put succeeds and the checkpoint writer throws the error', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const model = new FullHistoryEngine();
@@ -336,6 +338,7 @@ describe('compaction', () => {
       expect((calls += 1)).toBeLessThan(1000);
     }
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
+    // After a failure, the compaction backs off for 64 calls.
     for (let i = 0; i < 63; i++) expect(store.engine.doBackgroundWork()).toBe(false);
     // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
@@ -410,7 +413,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('in the background: work() returns false while the job runs, and then commits its result', () => {
+  test('in the background: doBackgroundWork() returns false while the job runs, and commits the result once the job has finished', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     const store = openStore(fs, TINY_OPTIONS, compactor);

@@ -1,4 +1,4 @@
-/** Tests sending checkpoints of the LSM tree from one disk to another. */
+/** Tests sending checkpoints of the LSM tree from one disk to another. A source reads a checkpoint for sending. */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -142,6 +142,7 @@ describe('sending and receiving', () => {
 
   test.each([
     ['a header that consists of zeros', (bytes: Uint8Array) => bytes.fill(0)],
+    // Bytes 12 to 15 hold the length of the header's JSON.
     ['a header that claims to be huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
     ['a header that claims to be empty', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
   ])('%s is rejected, and leaves no files', (_name, corrupt) => {
@@ -205,7 +206,7 @@ describe('sending and receiving', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('opening the store removes an incoming checkpoint that is not newer than its own', () => {
+  test("opening the store removes an incoming checkpoint that is not newer than the store's own checkpoint", () => {
     const { store: sender, fs: senderFs } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
     const source = openSource(sender);
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 4 });

@@ -33,7 +33,10 @@ function openManifest(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
   return new Manifest({ fs, directory: DIRECTORY, editBytesMax });
 }
 
-/** Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. */
+/**
+ * Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. The field `horizon`
+ * is the compacted revision.
+ */
 function createEdit(n: number): TreeEdit {
   const level0 = { level: 0, meta: createTableMeta(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
   const level1 = { level: 1, meta: createTableMeta(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
@@ -187,7 +190,7 @@ describe('parseEdit()', () => {
     }
   });
 
-  test('rejects an edit in which any field is missing or has the wrong type', () => {
+  test('rejects an edit with a missing or invalid field, and any edit that it accepts survives a round trip', () => {
     const validEdit: unknown = JSON.parse(formatEdit(createEdit(3)));
     const invalidValues: readonly unknown[] = [undefined, null, -1, 0.5, 'x', '\u0100', {}, [], 2 ** 53, 2 ** 32, 7];
     let rejectedCount = 0;
@@ -239,8 +242,8 @@ describe('Manifest, damaged', () => {
         }
       }
     }
-    // The only harmless flips are in the last sync mark. That mark proves that the edit before it was durable, but no later
-    // record proves the same for the mark, so damage to it looks like a torn write.
+    // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only flips in the
+    // last sync mark are harmless. No later record proves that this mark was durable, so damage to it looks like a torn write.
     expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(15 * 8));
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
@@ -322,7 +325,7 @@ describe('Manifest, power cuts and failures', () => {
             const recoveredFs = isRestart ? fs : fs.crash(random, mode);
             const editCount = countEdits(recoveredFs);
             if (editCount !== durableCount && editCount !== durableCount + 1)
-              expect.fail(`call ${n}, seed ${seed}: ${editCount} after ${durableCount}`);
+              expect.fail(`call ${n}, seed ${seed}: recovered ${editCount} edits, but ${durableCount} were durable`);
             // The recovered state must be durable, and must accept further edits.
             const secondCrashDisk = recoveredFs.crash(random, 'worst');
             const editCounts = [
@@ -331,7 +334,7 @@ describe('Manifest, power cuts and failures', () => {
               countEdits(secondCrashDisk.crash(random, 'worst')),
             ];
             if (editCounts.join(' ') !== `${editCount} 6 6`)
-              expect.fail(`call ${n}, seed ${seed}: ${editCounts.join(' ')} after ${editCount}`);
+              expect.fail(`call ${n}, seed ${seed}: edit counts ${editCounts.join(' ')}, expected ${editCount} 6 6`);
           }
         }
       }

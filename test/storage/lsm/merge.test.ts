@@ -7,7 +7,7 @@ import type { Run } from '../../../src/storage/lsm/table-format.ts';
 import { type Version, isTombstone } from '../../../src/storage/version-engine.ts';
 import { randomBelow, compareRunOrder, put, tombstone } from './table-support.ts';
 
-/** A run that remembers how far it was read and whether it was ended. */
+/** A run (a sorted sequence of versions) that records how far it was read and whether it was closed. */
 class TrackedRun implements Run {
   readonly #versions: Iterator<Version>;
   reads = 0;
@@ -64,11 +64,15 @@ function filterVisibleNaively(all: readonly Version[], revision: number): readon
   );
 }
 
-function dropCompactedNaively(all: readonly Version[], horizon: number, isDeepest: boolean): readonly Version[] {
+function dropCompactedNaively(
+  all: readonly Version[],
+  compactedRevision: number,
+  isDeepest: boolean,
+): readonly Version[] {
   return all.filter((version) => {
-    if (version.revision > horizon) return true;
+    if (version.revision > compactedRevision) return true;
     const isShadowed = all.some(
-      (other) => other.key === version.key && other.revision <= horizon && other.revision > version.revision,
+      (other) => other.key === version.key && other.revision <= compactedRevision && other.revision > version.revision,
     );
     return !isShadowed && !(isDeepest && isTombstone(version));
   });
@@ -140,25 +144,25 @@ describe('filterVisible()', () => {
 });
 
 describe('dropCompacted()', () => {
-  test('keeps versions above the horizon and the newest at or below it, and keeps tombstones only while they hide older versions', () => {
+  test('keeps the versions above the compacted revision and the newest one at or below it, but drops that one at the deepest level if it is a tombstone', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = generateRuns(random);
-      const horizon = randomBelow(random, 64);
+      const compactedRevision = randomBelow(random, 64);
       for (const isDeepest of [false, true]) {
-        const kept = [...dropCompacted(all.values(), horizon, isDeepest)];
-        expect(kept, `seed ${seed}`).toEqual(dropCompactedNaively(all, horizon, isDeepest));
+        const kept = [...dropCompacted(all.values(), compactedRevision, isDeepest)];
+        expect(kept, `seed ${seed}`).toEqual(dropCompactedNaively(all, compactedRevision, isDeepest));
       }
     }
   });
 
-  test('changes no read at or above the horizon', () => {
+  test('changes no read at or above the compacted revision', () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = new Random(seed);
       const { all } = generateRuns(random);
-      const horizon = randomBelow(random, 64);
-      const kept = [...dropCompacted(all.values(), horizon, random.chance(0.5))];
-      for (let revision = horizon; revision < 64; revision += 7) {
+      const compactedRevision = randomBelow(random, 64);
+      const kept = [...dropCompacted(all.values(), compactedRevision, random.chance(0.5))];
+      for (let revision = compactedRevision; revision < 64; revision += 7) {
         expect(filterVisibleNaively(kept, revision), `seed ${seed}`).toEqual(filterVisibleNaively(all, revision));
       }
     }

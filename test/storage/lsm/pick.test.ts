@@ -30,8 +30,10 @@ const TABLE_BYTES = OPTIONS.tableBytesMax;
 
 /**
  * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table has its number and key
- * range. Optional fields follow: its bytes (default 100), its revisions (default: its number), how many of its 10 versions are
- * obsolete (default 0), and the horizon at which it was written (default 0).
+ * range. Optional fields follow: its size in bytes (default 100), its range of revisions (default: its number), `o` with the
+ * number of its 10 versions that are obsolete (default 0), and `h` with the horizon at which it was written (default 0).
+ *
+ * The horizon is the compacted revision. History before it may be dropped.
  */
 function parseLevels(text: string): Levels {
   const added: LevelTable[] = [];
@@ -70,7 +72,9 @@ interface Case {
   readonly name: string;
   readonly levels: string;
   readonly horizon?: number;
+  /** For each level, the last key that was compacted from it. */
   readonly cursors?: readonly (string | undefined)[];
+  /** The plan as `formatPlan` writes it: the reason, the input tables, the target level, and the flags. */
   readonly expected: string;
 }
 
@@ -298,6 +302,7 @@ function randomLevels(random: Random): Levels {
   const added: LevelTable[] = [];
   let number = 1;
   for (let level = 0; level < LEVELS_MAX; level++) {
+    // 0x61 is "a", and 0x7a is "z".
     for (let first = 0x61; first < 0x7a && random.chance(0.7);) {
       const last = random.int(first, 0x7a);
       const revisionMin = level === 0 ? number * 10 : random.int(1, 900);
@@ -317,8 +322,8 @@ function randomLevels(random: Random): Levels {
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
-describe('editLevels()', () => {
-  test('keeps level 0 from the newest to the oldest and the others in key order', () => {
+describe('applyLevelsEdit()', () => {
+  test('sorts level 0 from newest to oldest, and the other levels by key', () => {
     const levels = parseLevels('L0: 3[a-z 5..9] 4[a-z 20..30] 5[a-z 10..19]\nL2: 1[m-n] 2[a-b]');
     expect(levels.map((tables) => tables.map(({ meta }) => meta.number))).toEqual([
       [4, 5, 3],

@@ -1,4 +1,4 @@
-/** Tests which files are kept for which readers. */
+/** Tests that a file that has left the tree stays on disk for as long as a reader may use it. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { FileRetention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
@@ -7,7 +7,7 @@ function createFile(name: string, addedEpoch: number, removedFiles: string[]): U
   return { addedEpoch, remove: () => void removedFiles.push(name) };
 }
 
-describe('Retention', () => {
+describe('FileRetention', () => {
   test('keeps a file for readers that began while it was part of the tree', () => {
     const retention = new FileRetention();
     const removedFiles: string[] = [];
@@ -25,8 +25,8 @@ describe('Retention', () => {
     const removedFiles: string[] = [];
     const readerEpoch = retention.hold();
     retention.retire([createFile('old', 0, removedFiles)]);
-    const since = retention.epoch;
-    retention.retire([createFile('between', since, removedFiles)]);
+    const addedEpoch = retention.epoch;
+    retention.retire([createFile('between', addedEpoch, removedFiles)]);
     retention.sweep();
     expect(removedFiles).toEqual(['between']);
     retention.release(readerEpoch);

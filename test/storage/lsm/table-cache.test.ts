@@ -54,6 +54,7 @@ describe('a Bloom filter', () => {
       const builder = new BloomBuilder(10);
       for (let i = 0; i < 20_000; i++) builder.add(createKey(i));
       const filter = builder.finish();
+      // At ten bits per key, 20,000 keys need 25,000 bytes.
       expect(filter.length, name).toBeLessThan(25_100);
       let falsePositives = 0;
       let falseNegatives = 0;
@@ -72,7 +73,7 @@ describe('a Bloom filter', () => {
     expect(mayContain(new BloomBuilder(10).finish(), 'b')).toBe(false);
   });
 
-  test('can be distinguished from other bytes', () => {
+  test('is valid only if it has whole lines of 64 bytes and a plausible probe count in its last byte', () => {
     expect(isValidFilter(new BloomBuilder(10).finish())).toBe(true);
     expect(isValidFilter(new Uint8Array(65))).toBe(false);
     expect(isValidFilter(new Uint8Array(64).fill(6))).toBe(false);

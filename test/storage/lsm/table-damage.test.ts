@@ -124,6 +124,7 @@ describe('a damaged table', () => {
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
       if (!(catchError(() => createTable(bytes, intact.meta).verify()) instanceof CorruptionError))
         undetectedBits.push(bit);
+      // The reads are slow, so they are checked for only one bit of each byte.
       if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(intact, bytes, bit)) misreadBits.push(bit);
       bytes[bit >> 3] = byte;
     }
@@ -147,7 +148,7 @@ describe('a damaged table', () => {
     expect(catchError(() => createTable(longer, meta).scan().next())).toBeInstanceOf(CorruptionError);
   });
 
-  test('is detected when blocks are swapped or bytes are overwritten', () => {
+  test('is detected when a random range of its bytes is copied over another', () => {
     const random = new Random(9);
     const intact = createFixture(9);
     for (let i = 0; i < 300; i++) {
@@ -191,10 +192,11 @@ describe('a damaged table', () => {
     expect(() => table.verify()).toThrow(CorruptionError);
   });
 
-  test('a table with a newer format is rejected as such, and is not reported as damaged', () => {
+  test('is not confused with a table of a newer format, which gets its own error', () => {
     const { bytes, meta } = createFixture(11);
     const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
     const view = new DataView(footer.buffer, footer.byteOffset);
+    // The format version is at offset 32 of the footer, and the checksum is at offset 36.
     view.setUint32(32, 2, true);
     view.setUint32(36, crc32(footer.subarray(0, 36), bytes.length - FOOTER_BYTES), true);
     const error = catchError(() => createTable(bytes, meta).get('a', 1));

@@ -1,4 +1,7 @@
-/** Helpers for the tests of tables, which create versions and random runs, and compute the expected results naively. */
+/**
+ * Helpers for the tests of tables. They create versions and random runs (sorted sequences of versions), and compute the expected
+ * results naively.
+ */
 import type { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';

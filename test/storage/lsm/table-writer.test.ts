@@ -35,6 +35,7 @@ describe('a table writer', () => {
     };
     const { bytes } = writeVersions(fs, createLargeVersions(400));
     const writes = calls.filter((kind) => kind === 'write').length;
+    // The writer buffers up to 256 KiB for one write, and syncs after every 2 MiB.
     expect(writes).toBeLessThan(bytes / 2 ** 17);
     expect(calls.filter((kind) => kind === 'sync').length).toBe(1 + Math.floor(bytes / 2 ** 21));
     expect(calls.at(-1)).toBe('sync');
@@ -106,9 +107,9 @@ describe('a table writer', () => {
   });
 
   test('rejects invalid versions', () => {
-    expect(prepareAdd(put('a', 0))).toThrow('A version is created at or before its revision');
-    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow('A version is created at or before its revision');
-    expect(prepareAdd({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone is empty');
+    expect(prepareAdd(put('a', 0))).toThrow('The revision of a version must be positive');
+    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow('not below its create revision');
+    expect(prepareAdd({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone must have no value');
     expect(prepareAdd(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });
 

@@ -79,7 +79,7 @@ describe('Wal, power cut at every call', () => {
     expect(powerCuts).toBeGreaterThan(6);
   });
 
-  test('roll(), rewriting the state and removeBefore() never lose synced data', () => {
+  test('roll(), appending a record that replaces the old ones, and removeBefore() never lose synced data', () => {
     const allTexts = ['a', 'b', 'c', 'restated a+b+c'];
     const powerCuts = cutPowerAtEveryCall(
       createTwoBatches,
@@ -110,7 +110,7 @@ describe('Wal, power cut at every call', () => {
   });
 
   test.each([1, 40, 110])(
-    'a record that a full disk tore after %i bytes does not reappear before a new segment',
+    'a record of which a full disk accepted only %i bytes does not reappear after the log rolls to a new segment',
     (bytes) => {
       for (const earlierTexts of [[], ['c']]) {
         cutPowerAtEveryCall(
@@ -219,7 +219,7 @@ class WalStressTest {
   #removableCount = 0;
   /** For each segment on disk, how many records of `#expectedTexts` came before it. */
   #segmentStarts = new Map<number, number>([[1, 0]]);
-  #serial = 0;
+  #nextRecordNumber = 0;
   powerCuts = 0;
   tornTails = 0;
 
@@ -243,7 +243,10 @@ class WalStressTest {
   #runRandomOperation(): void {
     const random = this.#random;
     if (random.chance(0.65)) {
-      const text = `${this.#serial++}:`.padEnd(random.chance(0.1) ? random.int(500, 3000) : random.int(4, 60), '.');
+      const text = `${this.#nextRecordNumber++}:`.padEnd(
+        random.chance(0.1) ? random.int(500, 3000) : random.int(4, 60),
+        '.',
+      );
       this.#expectedTexts.push(text);
       appendText(this.#wal, text);
     } else if (this.#wal.shouldRoll() || random.chance(0.05)) {

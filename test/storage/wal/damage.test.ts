@@ -64,12 +64,13 @@ describe('findDamage()', () => {
   test('returns the records before and after a damaged record, within a segment and across segments', () => {
     const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('b2') ?? 0;
+    // A record header has 15 bytes, so this damages the first byte of the payload.
     flipBit(fs, 'wal/000002.wal', offset + 15);
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(summarizeDamage(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2'], ['c2', 'a3', 'b3', 'c3']]);
   });
 
-  test('returns the records after the last of several gaps as the newest', () => {
+  test('with several damaged records, returns the records before the first and those after the last', () => {
     const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('b1') ?? 0;
     flipBit(fs, 'wal/000001.wal', offset + 15);
@@ -118,7 +119,7 @@ describe('findDamage()', () => {
     expect(recoverTexts(fs)).toHaveLength(8);
   });
 
-  test('after any flipped bit before the last record, the log opens once it is truncated, unless a header is beyond repair', () => {
+  test('after any flipped bit before the last record, the log can be truncated and opened, except for some flips in a segment header', () => {
     const { fs: intactDisk, offsets } = createThreeSegments();
     const allTexts = recoverTexts(intactDisk);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
@@ -164,6 +165,7 @@ describe('quarantineDamage()', () => {
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
+    // Offset 41 is the end of the first record: a segment header of 24 bytes, a record header of 15, and the payload "a2".
     const truncationPoint = { segment: 2, offset: 41 };
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {

@@ -39,7 +39,7 @@ describe('a log that is extended in advance', () => {
     expect(crashWorstCase(fs).peekFile(FIRST_SEGMENT)).toHaveLength(bytes);
   });
 
-  test('detects that the file was replaced by an older copy padded with zeros, even before the first write', () => {
+  test('isInPlace detects that the file was replaced by an older copy padded with zeros, even before the first append', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     appendText(wal, 'a');

@@ -120,7 +120,7 @@ describe('Wal', () => {
     expect(decodeTexts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
   });
 
-  test('removeBefore() deletes the oldest first, durably, and counts bytes', () => {
+  test('removeBefore() durably deletes the older segments, and updates `bytes`', () => {
     const fs = createThreeSegments();
     const { wal } = openWal(fs);
     const bytesBefore = wal.bytes;
@@ -337,7 +337,7 @@ describe('Wal.open() and damage', () => {
     });
   });
 
-  test('a torn header on the only segment is corruption unless it is segment 1, because its predecessor would still exist', () => {
+  test('a torn header in the only segment, number 5, is corruption, because a crash during its creation would have left segment 4', () => {
     const fs = createDiskWithSegments({ '000005.wal': new Uint8Array(3) });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(fs.list('wal')).toEqual(['000005.wal']);
@@ -346,6 +346,7 @@ describe('Wal.open() and damage', () => {
   test('a newer format and a foreign file are rejected with specific errors', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
+    // The format version is at offset 8 of the header, and the checksum is at offset 20.
     view.setUint32(8, 2, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
@@ -392,6 +393,7 @@ describe('Wal and a failing disk', () => {
     appendText(wal, 'durable');
     wal.sync();
     appendText(wal, 'dropped');
+    // The first sync created the segment, and the second made "durable" durable.
     fs.intercept = failNthCall(3, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     expect(() => wal.sync()).toThrow(/EIO/);
     wal.close();
@@ -489,7 +491,8 @@ describe('Wal and a failing disk', () => {
       fs.intercept = ({ kind }) =>
         kinds.some((failingKind) => failingKind === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
       expect(() => wal.roll()).toThrow(expect.objectContaining({ isResourceExhausted: true }));
-      // The removal of the next segment cannot be made durable, so nothing may be appended to this one.
+      // roll() has removed the half-created next segment, but cannot make that removal durable. Until it can, nothing may be
+      // appended to the current segment.
       expect(() => appendText(wal, 'too early')).toThrow(/EMFILE/);
       expect(wal.hasFailed).toBe(false);
       fs.intercept = undefined;
