@@ -64,6 +64,7 @@ const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
     ({ min, max }) =>
     (random) =>
       Math.min(max, Math.max(min, random.pick(BOUNDARY_NUMBERS))),
+  // Adding 0 turns -0 into 0.
   integer: () => (random) => random.pick(BOUNDARY_NUMBERS) * random.pick([1, -1]) + 0,
   bigInteger:
     ({ isSigned }) =>

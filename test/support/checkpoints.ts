@@ -59,9 +59,9 @@ export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   return copy;
 }
 
-/** `horizon` is the oldest revision to include. */
-export function readContents(store: CheckpointStore, horizon = 0): StoreContents {
-  return { newest: store.newestCheckpoint, readResults: collectResults(store.engine, horizon) };
+/** Reads the newest checkpoint, and all data from `oldestRevision` on. */
+export function readContents(store: CheckpointStore, oldestRevision = 0): StoreContents {
+  return { newest: store.newestCheckpoint, readResults: collectResults(store.engine, oldestRevision) };
 }
 
 /** Writes a whole checkpoint, and returns the number of steps. Calls `onStep` between the steps. */

@@ -1,7 +1,9 @@
 /**
- * Reads the regression corpus, test/sim/fuzz/corpus.jsonl, which has one line of JSON for each seed that every test run replays.
- * The entries stay valid when a seed starts to generate a different scenario. If an entry has a mutant, any invariant may catch
- * it, with that seed or one of the next seeds. An entry without a mutant must always pass.
+ * Reads the regression corpus, test/sim/fuzz/corpus.jsonl. Each line is a JSON entry with a seed that every test run replays.
+ *
+ * A change to the fuzzer may make a seed generate a different scenario, so the entries are checked loosely. If an entry names a
+ * mutant, some invariant must catch that mutant, with the entry's seed or one of the following seeds. An entry without a mutant
+ * must always pass.
  */
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
@@ -14,7 +16,9 @@ export interface CorpusEntry {
   readonly omit?: readonly number[];
   /** The mutant of this run: the name of the rule or safety hook that is broken. The run must detect it. */
   readonly broken?: string;
-  /** The invariant or the rare paths that the seed hit when it was added. */
+  /**
+   * What the seed showed when it was added to the corpus: the invariant that it violated, or the rare code paths that it reached.
+   */
   readonly showed: string;
 }
 

@@ -73,6 +73,7 @@ function generateExpectedValue(random: Random): string | undefined {
 
 function generateLease(random: Random): bigint {
   if (random.chance(0.1)) return encodeKeyLeaseTtl(random.int(1, 5000));
+  // The lease ids -5 to -2 are those that `generateOperation` grants.
   return random.chance(0.6) ? 0n : BigInt(random.int(1, 4) - 6);
 }
 

@@ -45,7 +45,7 @@ class RejectionError extends Error {
 }
 
 export class KvModel {
-  /** The key-values at each revision, starting at 1. */
+  /** The key-values at each revision, indexed by revision. Element 0 is unused, because revisions start at 1. */
   readonly #states: KeyValueMap[] = [new Map(), new Map()];
   readonly leases = new Map<bigint, ModelLease>();
   readonly history: ModelEvent[] = [];
@@ -114,6 +114,7 @@ export class KvModel {
       case 'txn': {
         checkPuts(operation.success);
         checkPuts(operation.failure);
+        // These calls are made only for their check that no key is changed twice.
         collectWrites(operation.success);
         collectWrites(operation.failure);
         const steps = this.#planTxn(operation);
@@ -168,6 +169,7 @@ export class KvModel {
     const previous = put.prevKv ? existing : undefined;
     if (!isConditionMet(put, existing))
       return { kind: 'put', revision: this.#getPendingRevision(), previous, isUnmet: true };
+    // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
     if (put.ignoreValue && decodeKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
       // This put only renews the lease.
@@ -191,6 +193,7 @@ export class KvModel {
   #resolveLease({ lease }: Put): bigint {
     const ttlMs = decodeKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;
+    // The id is derived from the revision and the number of the change within it, as in the real state machine.
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#pendingEvents.length);
     this.leases.set(id, { ttlSeconds: Math.ceil(ttlMs / 1000), renewedAtIndex: this.#index });
     return id;
@@ -274,6 +277,7 @@ export class KvModel {
   #commit(): void {
     if (this.#pendingEvents.length === 0) return;
     const attachedLeases = new Set([...this.#keyValues.values()].map(({ lease }) => lease));
+    // A single-key lease ends when no key uses it any more.
     for (const id of this.leases.keys()) if (id < -(2n ** 62n) && !attachedLeases.has(id)) this.leases.delete(id);
     this.#states.push(new Map(this.#keyValues));
     this.history.push(...this.#pendingEvents);
@@ -348,7 +352,7 @@ function compareBy({ sortTarget }: RangeQuery, a: KeyValue, b: KeyValue): number
   return left === right ? 0 : left < right ? -1 : 1;
 }
 
-/** An unconditional put always passes. */
+/** Whether the key has the value that a conditional put expects. An unconditional put always passes. */
 function isConditionMet({ onlyIf }: Put, keyValue: KeyValue | undefined): boolean {
   return onlyIf === undefined || onlyIf.value === (keyValue && toLatin1(keyValue.value));
 }

@@ -7,7 +7,7 @@ import type { EngineStats, Version, VersionEngine, History } from '../../src/sto
 export class ModelEngine implements VersionEngine {
   readonly pressurePercent = 0;
   #versions: Version[] = [];
-  #horizon = 0;
+  #compactedRevision = 0;
 
   get stats(): EngineStats {
     return { kind: 'memory', versions: this.#versions.length, bytes: 0 };
@@ -56,10 +56,10 @@ export class ModelEngine implements VersionEngine {
 
   /** Immediately drops every version that the compaction allows. */
   compact(revision: number): void {
-    this.#horizon = Math.max(this.#horizon, revision);
+    this.#compactedRevision = Math.max(this.#compactedRevision, revision);
     this.#versions = this.#versions.filter((version) => {
-      if (version.revision > this.#horizon) return true;
-      return version.version > 0 && this.get(version.key, this.#horizon) === version;
+      if (version.revision > this.#compactedRevision) return true;
+      return version.version > 0 && this.get(version.key, this.#compactedRevision) === version;
     });
   }
 

@@ -34,7 +34,7 @@ export function runMutantScript(script: string, mutantName: string | undefined):
   return undefined;
 }
 
-/** Lists the members in which a mutant differs from the correct implementation. */
+/** Lists the names of the rules or safety hooks in which a mutant differs from the correct implementation. */
 export function listDifferences(mutant: object, correct: object): readonly string[] {
   const correctMembers = new Map<string, unknown>(Object.entries(correct));
   return Object.entries(mutant).flatMap(([name, value]) => (correctMembers.get(name) === value ? [] : [name]));

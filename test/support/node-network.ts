@@ -35,11 +35,11 @@ export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'
 export interface Submission {
   readonly node: NodeId;
   readonly request: Request;
-  /** The outcome is undefined until the response arrives, and `onRequestLost` if the node crashed first. */
+  /** The outcome is undefined until the response arrives. It is `'lost'` if the node crashed before it responded. */
   outcome: ClientResponse | undefined;
 }
 
-/** Frames take up to a millisecond. */
+/** By default, a link has no faults, and delays each frame by up to about a millisecond. */
 const DEFAULT_QUALITY: LinkQuality = {
   latencyMsMin: 0.02,
   jitterMs: 1,
@@ -111,7 +111,7 @@ export class NodeNetwork {
   readonly #pendingRequests: InFlightMap<Submission> = new InFlightMap();
   #isStarting = false;
   #lastDownResult: Extract<HostResult, { readonly kind: 'down' }> | undefined;
-  /** Called after every turn that left the node running. */
+  /** Called after each turn (one batch of input that a node handles), unless the node went down in that turn. */
   afterTurn: (host: TestNode) => void = () => undefined;
 
   /** Starts all nodes. */
@@ -225,7 +225,7 @@ export class NodeNetwork {
     network.setQuality(from, to, { ...DEFAULT_QUALITY, ...rest });
   }
 
-  /** Cuts every link between different groups, both ways, and repairs those within. */
+  /** Cuts every link between different groups in both directions, and repairs the links within each group. */
   partition(groups: readonly (readonly NodeId[])[]): void {
     for (const { id: from } of this.#hosts)
       for (const { id: to } of this.#hosts)
@@ -273,7 +273,7 @@ export class NodeNetwork {
     this.#scheduler.wipe(id, false);
   }
 
-  /** Stops checking invariants, because a disk loses durable data. The script must check the rest itself. */
+  /** Stops checking invariants. This is needed when a disk loses durable data, which the invariants assume never happens. */
   stopChecking(): void {
     this.#shouldCheckInvariants = false;
   }

@@ -21,7 +21,7 @@
  *   data [1…] · files 1 wal|snapshots
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: that many events contained these words
+ *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained this text
  */
 import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
@@ -119,7 +119,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#getHost(node);
       const { path, bytes } = findFile(fs, directory, '');
-      // A log file is longer than its records.
+      // A log file is extended in advance, so the records end before the file does.
       const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.overwriteFile(path, bytes.subarray(0, end - Number(count)));
       this.#cluster.stopChecking();
@@ -144,7 +144,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   /** Maps session names to ids. The id is -1 while the session is being opened. */
   #sessions: Map<string, number> = new Map();
   #fillCount = 0;
-  /** The output that a node produces after a disk call which has not completed yet. */
+  /** The output of a node that is stalled in a disk call. Each line is printed at `atMs`, when the call completes. */
   #delayedOutput: { readonly atMs: number; readonly text: string }[] = [];
 
   constructor(script: Script<InFlightMessage>, mutant: MutantParts) {
@@ -259,8 +259,8 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   }
 
   /**
-   * Injects the result of `getFault` at the next disk call of this kind whose path contains `path`. If the result is `later`, it
-   * tries again at the following call.
+   * Injects the result of `getFault` at the next disk call of this kind whose path contains `path`. If the result is `'later'`,
+   * `getFault` is called again at the next matching disk call.
    */
   #intercept(node: NodeId, kind: string, path: string, getFault: () => Fault | 'later' | undefined): void {
     assert(isCallKind(kind), `Not a call of a disk: ${kind}`);

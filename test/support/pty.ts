@@ -126,6 +126,7 @@ class ScriptPty implements Pty {
     for (const name of names) {
       const control = /^C-([a-z])$/.exec(name)?.[1];
       const text = KEY_SEQUENCES.get(name) ?? name;
+      // Ctrl and a letter send the letter's position in the alphabet, and the code of "a" is 97.
       this.#child.stdin?.write(control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96));
     }
   }

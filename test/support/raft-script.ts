@@ -18,7 +18,7 @@
  *   damage 2 after=3 reverted  the same, but the entries after 3 that the node had when the script began reappear
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
- *   sync 2 held|auto           writes wait for `persist 2 [count]` / persist at once;  fail 2  the disk fails
+ *   sync 2 held|auto           writes wait for `persist 2 [count]` (held), or persist at once (auto);  fail 2  the disk fails
  *   exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
  *   client-waiting 2 on|off    a client waits at this node for entries to be applied
  *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets

@@ -84,5 +84,6 @@ export function formatWrite(write: Write): string {
 export function formatPayload(entry: Entry): string {
   if (entry.kind === 'noop') return 'no-op';
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
+  // The first four bytes of a command hold the id of its request.
   return config === undefined ? decodeUtf8Lossy(entry.payload.subarray(4)) : `[${describeConfig(config)}]`;
 }

@@ -49,9 +49,11 @@ export class FullHistoryEngine implements VersionEngine {
       .toSorted((a, b) => compareKeys(a, b) || b.revision - a.revision)
       .values();
   }
-  *collectHistory(horizon: number): Generator<undefined, History> {
-    const liveAtHorizon = new Set(this.scan(ALL_KEYS, horizon));
-    const versions = this.versions.filter((version) => version.revision > horizon || liveAtHorizon.has(version));
+  *collectHistory(compactedRevision: number): Generator<undefined, History> {
+    const liveAtHorizon = new Set(this.scan(ALL_KEYS, compactedRevision));
+    const versions = this.versions.filter(
+      (version) => version.revision > compactedRevision || liveAtHorizon.has(version),
+    );
     const keyCount = Array.from(this.scan(ALL_KEYS, NOW)).length;
     yield undefined;
     return { keyCount, versions: () => versions.values(), close: () => undefined };
@@ -82,19 +84,22 @@ export function describeVersion(version: Version | undefined): string {
   return `${name}@${revision}.${sub} created ${created} version ${version.version} lease ${lease} value ${value.length}:${crc32(fromLatin1(value))}`;
 }
 
-/** Collects everything that can be read from an engine, from `horizon` on. */
-export function collectResults(engine: VersionEngine, horizon = 0): readonly string[] {
+/** Collects everything that can be read from an engine, from `compactedRevision` on. */
+export function collectResults(engine: VersionEngine, compactedRevision = 0): readonly string[] {
   return [
-    ...Array.from(engine.scan(ALL_KEYS, horizon), (version) => `at ${horizon}: ${describeVersion(version)}`),
-    ...Array.from(engine.changes(ALL_KEYS, horizon, NOW), describeVersion),
+    ...Array.from(
+      engine.scan(ALL_KEYS, compactedRevision),
+      (version) => `at ${compactedRevision}: ${describeVersion(version)}`,
+    ),
+    ...Array.from(engine.changes(ALL_KEYS, compactedRevision, NOW), describeVersion),
     ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${describeVersion(version)}`),
-    ...readHistory(engine, horizon),
+    ...readHistory(engine, compactedRevision),
   ];
 }
 
 /** Reads the whole history. Checks that a second pass over it yields the same versions. */
-export function readHistory(engine: VersionEngine, horizon: number): readonly string[] {
-  const steps = engine.collectHistory(horizon);
+export function readHistory(engine: VersionEngine, compactedRevision: number): readonly string[] {
+  const steps = engine.collectHistory(compactedRevision);
   for (;;) {
     const { done, value: history } = steps.next();
     if (done !== true) continue;
@@ -108,7 +113,7 @@ export function readHistory(engine: VersionEngine, horizon: number): readonly st
 /** Calls {@link VersionEngine.doBackgroundWork} until nothing is left to do, and returns the number of slices. */
 export function finishWork(engine: VersionEngine): number {
   for (let slices = 1; slices < 1_000_000; slices++) if (!engine.doBackgroundWork()) return slices;
-  return expect.fail('work() never ends');
+  return expect.fail('doBackgroundWork() never finishes');
 }
 
 /** Writes versions as a state machine does, keeping track of the history of each key. */
@@ -148,11 +153,12 @@ export class VersionWriter {
 }
 
 const LEASES = [0n, 0n, 0n, 1n, -1n, 2n ** 63n - 1n, -(2n ** 63n)];
+/** Some scenarios start just below the limits of 32-bit integers and of safe integers. */
 const FIRST_REVISIONS = [0, 0, 0, 2 ** 31 - 50, 2 ** 32 - 50, 2 ** 53 - 100_000];
 const ALPHABETS = ['\0\xff', '\0a\xff', 'ab', '0123456789', '\x7f\x80'].map((text) => text.split(''));
 const OPEN_ITERATORS_MAX = 6;
 
-/** Two iterators that must yield the same versions. They are opened at a revision that stays readable for them. */
+/** Two iterators, one from each engine, that must yield the same versions even if a compaction happens while they are open. */
 interface IteratorPair {
   readonly description: string;
   readonly a: IterableIterator<Version>;
@@ -169,9 +175,10 @@ export class RandomScenario {
   readonly #batchMax: number;
   readonly #revisionStepMax: number;
   readonly #valueBytesMax: number;
+  /** The weight of each action, indexed by its case in `#runRandomAction`. */
   readonly #actionWeights: readonly number[];
   #openIterators: IteratorPair[] = [];
-  #horizon: number;
+  #compactedRevision: number;
 
   constructor(a: EngineSubject, b: EngineSubject, random: Random) {
     this.#a = a;
@@ -189,7 +196,7 @@ export class RandomScenario {
     this.#valueBytesMax = pick(random, [0, 10, 10, 500]);
     this.#actionWeights = Array.from({ length: 8 }, () => pick(random, [0, 1, 1, 4]));
     const firstRevision = pick(random, FIRST_REVISIONS);
-    this.#horizon = 0;
+    this.#compactedRevision = 0;
     this.#writer = new VersionWriter([a.engine, b.engine], firstRevision);
   }
 
@@ -203,8 +210,8 @@ export class RandomScenario {
     for (const pair of this.#openIterators) resultCount += this.#compareNext(pair, Infinity);
     finishWork(this.#a.engine);
     finishWork(this.#b.engine);
-    const finalResults = collectResults(this.#a.engine, this.#horizon);
-    expect(finalResults).toEqual(collectResults(this.#b.engine, this.#horizon));
+    const finalResults = collectResults(this.#a.engine, this.#compactedRevision);
+    expect(finalResults).toEqual(collectResults(this.#b.engine, this.#compactedRevision));
     for (const key of this.#keys) this.#compareGet(key);
     return resultCount + finalResults.length;
   }
@@ -244,7 +251,7 @@ export class RandomScenario {
         const revision = this.#pickRevision();
         this.#a.engine.compact(revision);
         this.#b.engine.compact(revision);
-        this.#horizon = Math.max(this.#horizon, revision);
+        this.#compactedRevision = Math.max(this.#compactedRevision, revision);
         return 0;
       }
       case 6:
@@ -264,7 +271,8 @@ export class RandomScenario {
     const revision = this.#random.chance(0.2) ? NOW : this.#pickRevision();
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
-      const mayBeGone = version?.version === 0 && version.revision <= this.#horizon;
+      // An engine may or may not have dropped a compacted tombstone, so such a tombstone counts as no version.
+      const mayBeGone = version?.version === 0 && version.revision <= this.#compactedRevision;
       return describeVersion(mayBeGone ? undefined : version);
     });
     if (a !== b) expect.fail(`get(${JSON.stringify(key)}, ${revision}) is ${a}, expected ${b}`);
@@ -337,7 +345,7 @@ export class RandomScenario {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
     // The revision stays close to the present, because most older ones precede the first write of the scenario.
-    return Math.max(this.#horizon, now - this.#random.int(0, 200));
+    return Math.max(this.#compactedRevision, now - this.#random.int(0, 200));
   }
 
   #pickRange(): KeyRange {
