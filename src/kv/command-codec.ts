@@ -16,7 +16,7 @@ import type { BinaryReader } from '../lib/codec/reader-writer.ts';
 import { concatBytes, readUint32At, writeUint64 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../lib/errors.ts';
 import { compileBinaryEncoding } from '../lib/codec/binary.ts';
-import type { BinaryEncoding } from '../lib/codec/declaration.ts';
+import type { BinaryEncoding } from '../lib/codec/schema-node.ts';
 import {
   type Codec,
   type Schema,

@@ -1,7 +1,7 @@
 /** Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile input. */
 import { describe, expect, test } from 'vitest';
 import { OxideError } from '../../src/lib/errors.ts';
-import type { SchemaNode } from '../../src/lib/codec/declaration.ts';
+import type { SchemaNode } from '../../src/lib/codec/schema-node.ts';
 import type { JsonCodec } from '../../src/lib/codec/json.ts';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { Random } from '../../src/lib/random.ts';

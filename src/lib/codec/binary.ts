@@ -10,7 +10,7 @@ import {
   createNestedEncoding,
   createCompiler,
   createConvertingEncoding,
-} from './declaration.ts';
+} from './schema-node.ts';
 
 export function compileBinaryEncoding<T>(schema: Schema<T>): BinaryEncoding<T>;
 export function compileBinaryEncoding(schema: SchemaNode): AnyBinaryEncoding {

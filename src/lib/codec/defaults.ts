@@ -1,6 +1,6 @@
 /** Default values, shared by the Protobuf and JSON encodings. In both, a missing field has its default value. */
 import { isBytes } from '../bytes.ts';
-import type { SchemaNode, SchemaNodeOfKind } from './declaration.ts';
+import type { SchemaNode, SchemaNodeOfKind } from './schema-node.ts';
 
 export interface Property {
   readonly name: string;

@@ -3,7 +3,7 @@
  * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
 import { fromLatin1, toLatin1, toBase64 } from '../bytes.ts';
-import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './declaration.ts';
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
 import type { Schema, Sparse } from './schema.ts';
 import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';

@@ -1,5 +1,5 @@
 /** Declares messages that are exchanged with programs in other languages. */
-import type { Fields } from './declaration.ts';
+import type { Fields } from './schema-node.ts';
 import { type JsonCodec, createJsonCodec } from './json.ts';
 import { type Schema, type RecordOf, struct } from './schema.ts';
 import { type ProtobufCodec, createProtobufCodec } from './protobuf.ts';

@@ -1,5 +1,5 @@
 /** Generates a `.proto` file from a schema (schema.ts), for programs in other languages. */
-import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './declaration.ts';
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
 import { wrapInObject, listProperties } from './defaults.ts';
 
 /** The declarations of one scope, which is either the file or a message. */

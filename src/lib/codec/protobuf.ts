@@ -12,7 +12,7 @@ import {
   createNestedEncoding,
   createCompiler,
   createConvertingEncoding,
-} from './declaration.ts';
+} from './schema-node.ts';
 import { type Schema, type Sparse, array, struct } from './schema.ts';
 import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
 import { ProtobufWriter } from './protobuf-writer.ts';

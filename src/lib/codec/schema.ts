@@ -20,10 +20,10 @@ import type {
   Schema,
   TypeOf,
   StructDecoder,
-} from './declaration.ts';
+} from './schema-node.ts';
 import { OxideError } from '../errors.ts';
 
-export type { Schema, TypeOf } from './declaration.ts';
+export type { Schema, TypeOf } from './schema-node.ts';
 
 /** A `T` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
 export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined

@@ -7,7 +7,7 @@
 import { assert, defined } from '../assert.ts';
 import { fromLatin1, isBytes, toLatin1, decodeUtf8, encodeUtf8 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
-import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } from './declaration.ts';
+import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } from './schema-node.ts';
 
 /**
  * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive
