@@ -319,7 +319,7 @@ export class Handshakes {
     peer.rejectReason = reason ?? '';
     peer.loggedRejectReason = peer.rejectReason;
     const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
-    return { rejection: rejection, isAccepted, isNew };
+    return { rejection, isAccepted, isNew };
   }
 
   /** Records that a peer has stopped permanently. Returns false if this was already known. */

@@ -148,7 +148,7 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
   quarantineDamage(fs, {
     directory: `${directory}/wal`,
     quarantineDirectory: `${directory}/damaged`,
-    truncationPoint: truncationPoint,
+    truncationPoint,
   });
   const lossRecord = { lostLog: loss.lostLog, vote: loss.vote, truncateAt: undefined };
   writeLossFile(fs, directory, lossRecord);

@@ -63,7 +63,7 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     if (checkpoints.state !== undefined) machine.restore(base.index, checkpoints.state);
     const log = LogStore.open({
       ...options,
-      checkpoints: checkpoints,
+      checkpoints,
       mayHaveLostCheckpoint: checkpointStore.mayHaveLostNewerCheckpoint === true,
       canRestoreFromPeers: (config) => options.canRestoreFromPeers(config ?? checkpoints.config),
     });

@@ -48,7 +48,7 @@ function findRejection(
   // term from another message while its promise not to vote against the old leader still holds.
   if (message.isPreVote || config.leaseReads) {
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
-    if (reason !== undefined) return { kind: 'leaderAlive', reason: reason };
+    if (reason !== undefined) return { kind: 'leaderAlive', reason };
   }
   if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from))
     return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };

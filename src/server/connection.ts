@@ -37,10 +37,9 @@ export const SERVER_LIMITS = {
   idleMs: 300_000,
   /**
    * How long the server waits for the rest of partly received input: a JSON line, a TLS handshake, an HTTP/2 frame or the headers
-   * of an HTTP request. It also limits a pause in the body of a request. Despite its name, this timeout applies to every
-   * protocol.
+   * of an HTTP request. It also limits a pause in the body of a request.
    */
-  lineMs: 10_000,
+  partialRequestMs: 10_000,
   /** The maximum total size of the pending requests and unread responses of all clients. See memory-budget.ts. */
   clientsBytesMax: 268_435_456,
   /**

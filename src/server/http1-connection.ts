@@ -82,7 +82,7 @@ export class Http1Connection implements Connection {
     const idleState = this.#idleTimeout.check();
     const isReceivingHeaders = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
     this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputClockMs) : undefined;
-    const areHeadersLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
+    const areHeadersLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.partialRequestMs;
     // Node.js stops reading when too many requests queue behind a response that never ends. Node.js would then not notice that
     // the client has disconnected, so such a connection is closed once it is idle.
     const isBlockedAndIdle = idleState === 'idle' && this.#socket.isBlocked;

@@ -77,7 +77,7 @@ export class Http2ClientConnection implements Connection {
     if (partialFrameId === undefined || partialFrameId !== this.#lastPartialFrameId)
       this.#partialFrameSinceMs = inputClockMs;
     this.#lastPartialFrameId = partialFrameId;
-    const isFrameLate = inputClockMs - this.#partialFrameSinceMs > limits.lineMs;
+    const isFrameLate = inputClockMs - this.#partialFrameSinceMs > limits.partialRequestMs;
     const isDrained = this.#finishBeganAtMs !== undefined && this.#openStreamCount === 0;
     if (
       idleState === 'stalled' ||

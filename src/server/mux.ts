@@ -57,10 +57,10 @@ export class MuxConnection implements Connection {
 
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
-    const { idleMs, lineMs } = this.#host.limits;
+    const { idleMs, partialRequestMs } = this.#host.limits;
     // A client that has sent nothing is merely idle. Once it has begun to send, or if it must begin with a TLS handshake, the
-    // shorter timeout for partly received input (`lineMs`) applies.
-    const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : lineMs;
+    // shorter timeout for partly received input (`partialRequestMs`) applies.
+    const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : partialRequestMs;
     if (this.#host.nowMs() - this.#waitingSinceMs > timeoutMs) this.finish();
   }
 

@@ -102,7 +102,7 @@ export class NodeServer {
       nowMs: () => this.#nowMs,
     };
     server.on('connection', (socket) => this.#accept(socket));
-    const shortestMs = Math.min(limits.idleMs, limits.lineMs, limits.writeStallMs, limits.lingerMs);
+    const shortestMs = Math.min(limits.idleMs, limits.partialRequestMs, limits.writeStallMs, limits.lingerMs);
     this.#sweepMs = Math.max(5, Math.min(SWEEP_MS_MAX, shortestMs / 4));
     this.#sweepTimer = setInterval(() => this.#sweep(), this.#sweepMs);
     this.#sweepTimer.unref();

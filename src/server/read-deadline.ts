@@ -27,7 +27,7 @@ export class ReadDeadline {
   get isLate(): boolean {
     const startedAtMs = this.#startedAtMs ?? Infinity;
     const timeoutStartMs = Math.max(startedAtMs, Math.min(this.#lastChunkAtMs, startedAtMs + this.#receivedBytes));
-    return this.#nowMs() - timeoutStartMs > this.#admission.limits.lineMs;
+    return this.#nowMs() - timeoutStartMs > this.#admission.limits.partialRequestMs;
   }
 
   /** Reserves memory for a chunk. Returns false if the memory limit is reached, and the request must be rejected. */

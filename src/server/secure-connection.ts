@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Connection, ConnectionHost } from './connection.ts';
 
-/** The handshake must finish within `lineMs`, the server's timeout for partly received input. */
+/** The handshake must finish within `partialRequestMs`, the server's timeout for partly received input. */
 export class SecureConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
@@ -26,7 +26,7 @@ export class SecureConnection implements Connection {
 
   check(): void {
     if (this.#inner !== undefined) this.#inner.check();
-    else if (this.#host.nowMs() - this.#openedAtMs > this.#host.limits.lineMs) this.destroy();
+    else if (this.#host.nowMs() - this.#openedAtMs > this.#host.limits.partialRequestMs) this.destroy();
   }
 
   finish(): void {

@@ -65,7 +65,7 @@ export class HistoryClients {
       const run = (): Promise<Action> => executeAndTrack(client, group, requestedAction);
       const outcome = await this.#recorder.record(group, {
         process,
-        requestedAction: requestedAction,
+        requestedAction,
         run,
         classifyError,
       });
@@ -92,7 +92,7 @@ export async function readGroup(
 ): Promise<void> {
   const requestedAction = createScan(group);
   const run = (): Promise<Action> => executeAndTrack(client, group, requestedAction);
-  await recorder.record(group, { process, requestedAction: requestedAction, run, classifyError });
+  await recorder.record(group, { process, requestedAction, run, classifyError });
 }
 
 /** Generates the next operation of a client. `value` must be unique in the history. */

@@ -469,12 +469,12 @@ describe('Handshakes during membership changes', () => {
       runId: 7,
     };
     expect(handshakes.handleHello(2, createHello(2))).toEqual({
-      rejection: rejection,
+      rejection,
       isAccepted: true,
       isNew: true,
     });
     expect(handshakes.handleHello(2, createHello(2))).toEqual({
-      rejection: rejection,
+      rejection,
       isAccepted: true,
       isNew: false,
     });

@@ -14,7 +14,7 @@ let server: NodeServer;
 
 beforeEach(async () => {
   service = new FakeService();
-  const limits = { idleMs: 400, lineMs: 200, lingerMs: 100, writeStallMs: 300 };
+  const limits = { idleMs: 400, partialRequestMs: 200, lingerMs: 100, writeStallMs: 300 };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
 });
 
@@ -193,14 +193,14 @@ describe('timeouts', () => {
     ['a header section', 'GET /readyz HTTP/1.1\r\n'],
     ['a body', 'POST /v3/kv/range HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"key"'],
     ['a protocol prefix', 'POS'],
-  ])('%s that is never completed times out after lineMs', async (_, text) => {
+  ])('%s that is never completed times out after partialRequestMs', async (_, text) => {
     const startMs = performance.now();
     await sendAndReadAll(server.port, text);
     expect(performance.now() - startMs).toBeGreaterThan(150);
     expect(service.requests).toEqual([]);
   });
 
-  test('a body may take longer than lineMs as long as it keeps arriving', async () => {
+  test('a body may take longer than partialRequestMs as long as it keeps arriving', async () => {
     const wire = await openWire(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     wire.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);

@@ -32,7 +32,7 @@ afterEach(async () => {
 
 /** Starts a server, and returns its port. */
 async function startServer(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
-  const limits = { idleMs: 2000, lineMs: 300, lingerMs: 100, writeStallMs: 500 };
+  const limits = { idleMs: 2000, partialRequestMs: 300, lingerMs: 100, writeStallMs: 500 };
   const server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -205,7 +205,7 @@ test('the probe port needs no client certificate, and serves only probes', async
   expect(service.requests).toHaveLength(requestCount);
 });
 
-test('a handshake that does not finish times out after lineMs', async () => {
+test('a handshake that does not finish times out after partialRequestMs', async () => {
   const port = await startServer(NODE_CERT);
   // These are the first bytes of a TLS ClientHello.
   for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {

@@ -223,7 +223,7 @@ test.each([
   const server = await startServer({
     service,
     tls: { ...NODE_CERT, ca: CA_CERT },
-    limits: { lineMs: 100, lingerMs: 100 },
+    limits: { partialRequestMs: 100, lingerMs: 100 },
   });
   expect((await sendAndReadAll(server.port, input)).length).toBeLessThan(500);
   const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
@@ -248,7 +248,7 @@ describe('a request does not time out while its remaining bytes wait for their t
   ])('%s', async (_name, input) => {
     const service = new FakeService();
     const submit = vi.spyOn(service, 'submit');
-    const server = await startServer({ service, limits: { lineMs: 40 } });
+    const server = await startServer({ service, limits: { partialRequestMs: 40 } });
     const heldTasks: (() => void)[] = [];
     const runSpy = vi.spyOn(TurnScheduler.prototype, 'run');
     onTestFinished(() => runSpy.mockRestore());

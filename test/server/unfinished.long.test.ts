@@ -99,7 +99,7 @@ async function expectTimeout(wire: Wire, response: RegExp | undefined): Promise<
 }
 
 describe('the read deadline', () => {
-  beforeEach(() => openServer({ lineMs: 200, lingerMs: 100 }));
+  beforeEach(() => openServer({ partialRequestMs: 200, lingerMs: 100 }));
 
   test.each(PARTIAL_REQUESTS)('%s that is not completed times out', async (_, prefix, _filler, response) => {
     const wire = await openWire(server.port);

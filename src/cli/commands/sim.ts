@@ -176,7 +176,7 @@ async function runBatches(
   context: Context,
   onProgress: (totals: Totals) => void,
 ): Promise<{ readonly totals: Totals; readonly isStopped: boolean }> {
-  const { profile, broken, rerunEvery: rerunEvery } = fuzzRun;
+  const { profile, broken, rerunEvery } = fuzzRun;
   const pool = await openPool<Batch, Totals>('seeds', {
     minThreads: fuzzRun.threadCount,
     maxThreads: fuzzRun.threadCount,

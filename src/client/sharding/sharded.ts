@@ -361,8 +361,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
         return twoPhaseCommit.write(shard, range, txn);
       },
       subscribe: (request) => shards.getClient(at(shards.listShards(request.range), 0)).subscribe(request),
-      createFencedClient: (key, token, markLockLost) =>
-        new ShardedKeyClient(shards, { key, token, markLockLost: markLockLost }),
+      createFencedClient: (key, token, markLockLost) => new ShardedKeyClient(shards, { key, token, markLockLost }),
       clock,
     });
     this.#stopSweepTimer = clock.runEvery(SWEEP_INTERVAL_MS, () => void this.sweep().catch(ignoreExpectedError), false);

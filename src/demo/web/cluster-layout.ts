@@ -132,7 +132,7 @@ export function placeMessages(
         ...each,
         point: locate(offset),
         degrees,
-        entryOffsets: entryOffsets,
+        entryOffsets,
         countPoint: locate(offset, drawnEntryCount + 1),
       },
     ];

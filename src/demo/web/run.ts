@@ -63,7 +63,7 @@ export class Run {
     const run = new Run(
       await VirtualCluster.start({
         ...setup,
-        mutantRegistry: mutantRegistry,
+        mutantRegistry,
         isForReplay: true,
         isTraced: true,
         isManual: true,

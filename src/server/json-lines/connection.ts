@@ -149,8 +149,8 @@ export class JsonConnection implements Connection {
     } else if (this.#isWriting) {
       if (nowMs - this.#writeStartMs > limits.writeStallMs) this.destroy();
     } else if (this.#inputState === 'open' && this.#lineStartMs !== undefined) {
-      if (inputClockMs - this.#lineStartMs > limits.lineMs)
-        this.#rejectAsMalformed(`line not finished within ${limits.lineMs} ms`);
+      if (inputClockMs - this.#lineStartMs > limits.partialRequestMs)
+        this.#rejectAsMalformed(`line not finished within ${limits.partialRequestMs} ms`);
     } else if (this.#inputState === 'watching') {
       // A client that has half-closed may be gone. If so, writing an empty line provokes a reset.
       if (this.#hasClientEnded && nowMs - this.#lastActivityMs > limits.writeStallMs) this.#write('\n');

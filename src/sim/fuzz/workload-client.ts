@@ -262,7 +262,7 @@ export class WorkloadClient {
     if (action.kind !== 'openSession') {
       const outcome: Outcome = mayHaveApplied && isWrite(action) ? 'unknown' : 'fail';
       const end = outcome === 'fail' ? this.#workload.nextTimestamp() : undefined;
-      this.#workload.record({ process: this.#processId, action: action, start, end, outcome });
+      this.#workload.record({ process: this.#processId, action, start, end, outcome });
     }
     // The operation may still take effect. A process in the history has at most one open operation, so the client continues under
     // a new process id.

@@ -42,7 +42,7 @@ let simulationCount = 0;
 
 function overrideProperty(owner: object, name: string, descriptor: PropertyDescriptor): void {
   const original = Object.getOwnPropertyDescriptor(owner, name);
-  replacements.push({ owner, name, original: original });
+  replacements.push({ owner, name, original });
   const { enumerable = true } = original ?? {};
   Object.defineProperty(owner, name, { enumerable, configurable: true, ...descriptor });
 }

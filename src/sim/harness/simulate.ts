@@ -147,7 +147,7 @@ class SeedSearch {
         throw createIncompleteError({
           spentMs: DEADLINE_FRACTION * timeoutMs,
           triedPointCount,
-          pointCount: pointCount,
+          pointCount,
           isLoading,
           traceLines: this.#failureTrace.lines,
         });

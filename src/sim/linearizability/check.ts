@@ -69,7 +69,7 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
     undecidedGroups = hardGroups;
   }
   if (undecidedGroups.length === 0) return { kind: 'linearizable' };
-  return { kind: 'undecided', keys: undecidedGroups.flatMap(({ keys }) => keys), steps: steps };
+  return { kind: 'undecided', keys: undecidedGroups.flatMap(({ keys }) => keys), steps };
 }
 
 interface KeyGroup {

@@ -365,7 +365,7 @@ function parseDelay(args: string): Action | undefined {
 }
 
 function createChangeAction(change: ClusterChange): Action {
-  return { kind: 'change', change: change };
+  return { kind: 'change', change };
 }
 
 function parseLoad(args: string): Action | undefined {

@@ -74,7 +74,7 @@ export class RevisionHistory implements History {
     return {
       responseCount: this.#responseCount,
       violation: this.#violation,
-      uncheckableKeys: uncheckableKeys,
+      uncheckableKeys,
     };
   }
 

@@ -27,7 +27,7 @@ export interface TrackedWrite {
 /** Creates the tracking state for a write that is about to be sent. */
 export function createTrackedWrite(request: ClientRequest, { nodes }: Pick<ShownView, 'nodes'>): TrackedWrite {
   const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
-  return { request, lastIndexes: lastIndexes, entries: [], outcome: undefined };
+  return { request, lastIndexes, entries: [], outcome: undefined };
 }
 
 /** Updates a tracked write from a new view. The outcomes `committed` and `dropped` are final. */

@@ -217,7 +217,7 @@ export class TimeTravel implements TimeControl {
 
   #rewindTo(target: Position, undoneCommand?: string): Promise<void> {
     const reason = `The run branches off at ${(target.atMs / 1000).toFixed(3)} s`;
-    return this.#trackRewind(this.#rewind({ target, reason, undoneCommand: undoneCommand }));
+    return this.#trackRewind(this.#rewind({ target, reason, undoneCommand }));
   }
 
   #trackRewind(rewind: Promise<void>): Promise<void> {

@@ -157,7 +157,7 @@ export class VirtualCluster implements ShownCluster {
       settings: {
         ...chosenSettings,
         nodes: ids,
-        initialMembers: initialMembers,
+        initialMembers,
         cluster,
         engine,
         runNumber: data.runNumber,

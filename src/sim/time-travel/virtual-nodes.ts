@@ -85,7 +85,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): Members {
-    const { clock, clients, getViewConfigIndex: getViewConfigIndex, logAction } = this.#options;
+    const { clock, clients, getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const ifSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');

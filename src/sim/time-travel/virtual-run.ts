@@ -192,7 +192,7 @@ export class VirtualRun {
 
   #recordAndPerform(action: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
-    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, action: action });
+    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, action });
     this.#lastActionMs = this.#scheduler.nowMs;
     this.#options.beforeAction(action);
     this.#perform(action);

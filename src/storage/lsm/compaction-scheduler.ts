@@ -135,13 +135,13 @@ export class CompactionScheduler {
       options,
     };
     if (this.#compactor === undefined) {
-      this.#runningCompaction = { plan: plan, job, steps: runCompaction(tree.fs, job), result: undefined };
+      this.#runningCompaction = { plan, job, steps: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
     // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
     // reuse them.
     tree.commit({ added: [], removed: [] });
-    const running: RunningCompaction = { plan: plan, job, steps: undefined, result: undefined };
+    const running: RunningCompaction = { plan, job, steps: undefined, result: undefined };
     this.#runningCompaction = running;
     this.#compactor.run(job, (result) => {
       if (this.#runningCompaction === running) running.result = result;

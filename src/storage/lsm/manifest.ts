@@ -189,11 +189,7 @@ export class Manifest {
   /** Writes an edit, or a mark if there is no edit. Returns the size of the record. */
   #writeRecord(
     file: File,
-    {
-      type,
-      offset,
-      syncedOffset: syncedOffset,
-    }: { readonly type: number; readonly offset: number; readonly syncedOffset: number },
+    { type, offset, syncedOffset }: { readonly type: number; readonly offset: number; readonly syncedOffset: number },
     edit?: TreeEdit,
   ): number {
     const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];

@@ -36,10 +36,7 @@ const PREFIX_LENGTH = 12;
 export function* buildSpooledHistory(
   tree: Tree,
   run: Run,
-  {
-    horizon: compactedRevision,
-    upToRevision: upToRevision,
-  }: { readonly horizon: number; readonly upToRevision: number },
+  { horizon: compactedRevision, upToRevision }: { readonly horizon: number; readonly upToRevision: number },
 ): Generator<undefined, History> {
   const runBytesMax = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
   const filter = new CompactionFilter(compactedRevision);

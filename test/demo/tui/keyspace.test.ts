@@ -52,7 +52,7 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   };
   await cluster.time.runFor(5000, () => cluster.view().leader === 1);
   await waitForReplication();
-  return { cluster, client, runUntilDone: runUntilDone, waitForReplication: waitForReplication };
+  return { cluster, client, runUntilDone, waitForReplication };
 }
 
 describe('a simulated cluster', () => {

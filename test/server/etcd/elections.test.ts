@@ -26,7 +26,7 @@ let client: GrpcClient;
 
 beforeEach(async () => {
   service = new StoreService();
-  const limits = { lingerMs: 100, lineMs: 50 };
+  const limits = { lingerMs: 100, partialRequestMs: 50 };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
   client = new GrpcClient(server.port);
   for (const id of [7n, 8n, 9n]) service.apply({ kind: 'leaseGrant', id, ttlSeconds: 60 });

@@ -56,7 +56,7 @@ export class GrpcClient {
     const deferred: { resolve?: (outcome: Outcome) => void } = {};
     const outcome = new Promise<Outcome>((resolve) => (deferred.resolve = resolve));
     const stream = this.#http2.request(headerBlock, {
-      onHeaders: onHeaders,
+      onHeaders,
       onData: (chunk) => {
         if (headers.get('content-type') === 'application/grpc') splitter.push(chunk);
       },

@@ -15,7 +15,7 @@ let server: NodeServer;
 beforeEach(async () => {
   service = new StoreService();
   service.apply({ kind: 'leaseGrant', id: 5n, ttlSeconds: 60 });
-  const limits = { lineMs: 200, lingerMs: 100 };
+  const limits = { partialRequestMs: 200, lingerMs: 100 };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
 });
 

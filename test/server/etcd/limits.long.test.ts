@@ -16,7 +16,7 @@ let client: GrpcClient;
 
 beforeEach(async () => {
   service = new StoreService();
-  const limits = { idleMs: 300, writeStallMs: 300, lineMs: 200, lingerMs: 100 };
+  const limits = { idleMs: 300, writeStallMs: 300, partialRequestMs: 200, lingerMs: 100 };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
   client = new GrpcClient(server.port);
 });

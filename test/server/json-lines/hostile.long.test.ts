@@ -62,7 +62,7 @@ let server: NodeServer;
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   await server?.close();
-  const shortLimits = { lineMs: 200, idleMs: 60_000, writeStallMs: 200, lingerMs: 100, ...limits };
+  const shortLimits = { partialRequestMs: 200, idleMs: 60_000, writeStallMs: 200, lingerMs: 100, ...limits };
   server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -122,7 +122,7 @@ const parseErrorCode = (response: string): unknown => {
 
 describe('hostile: lines', () => {
   test('a line at the limit is accepted, and a longer one fails with `too_large` and closes the connection', async () => {
-    await openServer({ lineMs: 60_000 });
+    await openServer({ partialRequestMs: 60_000 });
     const [reply] = await sendAndReadLines(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
     const response = await sendAndReadAll(server.port, buildPaddedRequest(LIMITS.lineBytesMax + 1) + SMUGGLED_SET);
@@ -145,7 +145,7 @@ describe('hostile: lines', () => {
   });
 
   test('an endless line in chunks of 64 KiB is cut off while it streams', async () => {
-    await openServer({ lineMs: 60_000 });
+    await openServer({ partialRequestMs: 60_000 });
     const wire = await openWire(server.port);
     const startMs = performance.now();
     const writtenBytes = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
@@ -155,7 +155,7 @@ describe('hostile: lines', () => {
   });
 
   test('an endless line that arrives byte by byte is cut off at the limit', async () => {
-    await openServer({ lineBytesMax: 20_000, lineMs: 60_000 });
+    await openServer({ lineBytesMax: 20_000, partialRequestMs: 60_000 });
     const wire = await openWire(server.port);
     wire.socket.setNoDelay(true);
     const oneByte = Buffer.from('"');
@@ -278,7 +278,7 @@ describe('hostile: other protocols', () => {
 });
 
 describe('hostile: timeouts', () => {
-  test('a line that does not end times out after lineMs', async () => {
+  test('a line that does not end times out after partialRequestMs', async () => {
     const wire = await openWire(server.port);
     wire.socket.write('{"Set":');
     const startMs = performance.now();

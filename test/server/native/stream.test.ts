@@ -99,7 +99,7 @@ let connections: TestConnection[] = [];
 
 async function startServerAndConnect(limits: Partial<ServerLimits> = {}): Promise<TestConnection> {
   await server?.close();
-  const shortLimits = { lineMs: 100, idleMs: 60_000, lingerMs: 50, ...limits };
+  const shortLimits = { partialRequestMs: 100, idleMs: 60_000, lingerMs: 50, ...limits };
   server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,

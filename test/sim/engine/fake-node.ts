@@ -47,7 +47,7 @@ export class FakeNode {
 
   /** Appends one entry for each letter. */
   append(term: Term, letters: string): this {
-    for (const letter of letters) this.entries.push({ term, letter: letter });
+    for (const letter of letters) this.entries.push({ term, letter });
     return this;
   }
 

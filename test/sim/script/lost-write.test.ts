@@ -14,7 +14,7 @@ afterEach(async () => {
 
 async function startExecutor(broken?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
-    mutantRegistry: mutantRegistry,
+    mutantRegistry,
     nodes: 5,
     seed: 3,
     ...(broken === undefined ? {} : { broken }),

@@ -29,7 +29,7 @@ async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<
   const cluster = await VirtualCluster.start({
     nodes: 3,
     seed: 5,
-    mutantRegistry: mutantRegistry,
+    mutantRegistry,
     ...options,
   });
   onTestFinished(() => cluster.stop());

@@ -36,7 +36,7 @@ async function runCommands(cluster: VirtualCluster, commands: readonly string[])
 
 /** Replays a run on a new cluster, with an executor that observes it. */
 async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
-  const cluster = await VirtualCluster.start({ ...run, mutantRegistry: mutantRegistry, isForReplay: true });
+  const cluster = await VirtualCluster.start({ ...run, mutantRegistry, isForReplay: true });
   const executor = await runCommands(cluster, []);
   await cluster.playSharedRun(run);
   return { cluster, executor };
@@ -113,7 +113,7 @@ describe('a run as text', () => {
   });
 
   test('preserves the mutant, the `singleEntries` option and power cuts', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry });
     const setup = {
       nodes: 3,
       seed: 1,
@@ -143,7 +143,7 @@ describe('a run as text', () => {
 
   test('is rejected if it names an unknown mutant', async () => {
     const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
-    const options = { ...run, mutantRegistry: mutantRegistry, isForReplay: true };
+    const options = { ...run, mutantRegistry, isForReplay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 
@@ -171,7 +171,7 @@ describe('a run as text', () => {
   });
 
   test('can end at a past moment that the user is viewing', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry });
     await runCommands(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
     while (first.view().atMs > atMs / 2) first.time.control('turnBack');

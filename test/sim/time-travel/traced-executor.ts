@@ -17,7 +17,7 @@ export async function withExecutor<T>(
     nodes: 3,
     seed: 1,
     isTraced: true,
-    mutantRegistry: mutantRegistry,
+    mutantRegistry,
     ...setup,
   });
   const executor = new Executor(cluster);

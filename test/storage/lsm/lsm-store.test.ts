@@ -196,7 +196,7 @@ function createCompactedStore(shouldSaveCompactedRevision: boolean) {
   if (shouldSaveCompactedRevision) saveCheckpoint(store, { index: index + 2, term: 1 });
   const countBeforeWork = countVersions();
   finishWork(store.engine);
-  return { fs, store, writer, model, countBeforeWork: countBeforeWork, countVersions: countVersions };
+  return { fs, store, writer, model, countBeforeWork, countVersions };
 }
 
 describe('history', () => {

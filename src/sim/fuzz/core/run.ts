@@ -55,7 +55,7 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
     seed: plan.seed,
     time,
     operations: requests.counts,
-    faultSchedule: faultSchedule,
+    faultSchedule,
     paths,
   } as const;
   return executeRun(runState, () => {
