@@ -6,6 +6,14 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const ROOT = fileURLToPath(new URL('.', import.meta.url));
 
+/** These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle. */
+const QUICK_V8_FLAGS = [
+  '--single-threaded-gc',
+  '--no-flush-bytecode',
+  // Node.js 20 optimizes functions too early for that to pay off. Later versions do not have this flag.
+  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=500000'] : []),
+];
+
 /**
  * Redirects the tests' imports from src/ to the build in dist/, which Node.js loads directly. Otherwise Vitest would compile the
  * sources again, and send each module to each of its processes. Source maps map stack traces back to the sources.
@@ -79,9 +87,12 @@ export default defineConfig(({ mode }) => ({
     env: {
       // React's development build is several times slower, and users never get it.
       NODE_ENV: 'production',
+      // Node.js parses all its root certificates at startup if this is set, and the quick tests start some 200 processes. Only
+      // long tests download anything.
+      ...(mode === 'quick' ? { NODE_EXTRA_CA_CERTS: '' } : {}),
     },
     // Random runs and simulations create much short-lived garbage.
-    execArgv: ['--max-semi-space-size=32'],
+    execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
     sequence: { sequencer: SlowFirstSequencer },
     // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy.
     maxWorkers: 4,
