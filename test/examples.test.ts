@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { ROOT } from './support/readme.ts';
+import { LONG } from './support/long.ts';
 
 interface Example {
   readonly path: string;
@@ -103,7 +104,7 @@ test.each(Object.entries(REQUIRED_EXAMPLES))('the main declarations of %s have a
   expect(names.split(' ').filter((name) => !documentedNames.includes(name))).toEqual([]);
 });
 
-test('every example compiles', { timeout: 120_000 }, () => {
+test('every example compiles', { ...LONG, timeout: 120_000 }, () => {
   // One wrong example is added. Its error proves that the compiler has run and knows the types of the package.
   const wrongExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
   const errors = compile([...examples, wrongExample]).split(/\n(?=\S)/);

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { rolldown } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { makeLongWhere } from './support/long.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 
@@ -225,22 +226,26 @@ describe('the published package', () => {
     expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)('runs through a symbolic link named etcd, until %s', async (signal) => {
-    const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-    symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
-    const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
-      cwd: folder,
-    });
-    onTestFinished(() => void child.kill('SIGKILL'));
-    let log = '';
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
-    await expect.poll(() => log).toContain('ready to serve client requests');
-    const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
-    expect(await health.json()).toMatchObject({ health: 'true' });
-    child.kill(signal);
-    expect(await once(child, 'exit')).toEqual([0, null]);
-    expect(readdirSync(folder)).not.toContain('data');
-  });
+  test.each(['SIGTERM', 'SIGINT'] as const)(
+    'runs through a symbolic link named etcd, until %s',
+    makeLongWhere(/SIGINT/),
+    async (signal) => {
+      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+        cwd: folder,
+      });
+      onTestFinished(() => void child.kill('SIGKILL'));
+      let log = '';
+      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+      await expect.poll(() => log).toContain('ready to serve client requests');
+      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+      expect(await health.json()).toMatchObject({ health: 'true' });
+      child.kill(signal);
+      expect(await once(child, 'exit')).toEqual([0, null]);
+      expect(readdirSync(folder)).not.toContain('data');
+    },
+  );
 
   test('starts a cluster that stores data, without a native add-on', () => {
     const program = `
@@ -285,6 +290,7 @@ describe('the published package', () => {
     ['cjs', 'cjs'],
   ] as const)(
     'starts a cluster from a bundle in the %s format, but only where the package is installed',
+    makeLongWhere(/cjs/),
     async (format, extension) => {
       const input = join(folder, 'server.mjs');
       const program = `
@@ -335,6 +341,7 @@ describe('the published package', () => {
 
   test.each(['node16', 'nodenext', 'preserve'])(
     'has types that a strict project compiles, and that reject wrong usage: module %s',
+    makeLongWhere(/nodenext|preserve/),
     (module) => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;

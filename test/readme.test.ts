@@ -24,6 +24,7 @@ import {
   runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
+import { LONG, makeLongWhere } from './support/long.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
 interface Step {
@@ -79,20 +80,16 @@ describe('the documentation', () => {
     expect(parseSteps('cli')).toHaveLength(7);
   });
 
-  test('has programs that print what their comments say', async () => {
-    const programs = findBlocks('run').map((code, index) => {
-      writeFileSync(join(folder, `program-${index}.mjs`), code);
-      const expectedOutput = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
-      return {
-        importStatement: `await import('./program-${index}.mjs');`,
-        expectedOutput: expectedOutput.join(''),
-      };
-    });
-    // The programs run one after the other in one process, so that the modules are loaded only once.
-    const combinedProgram = programs.map(({ importStatement }) => importStatement).join("console.log('--');");
-    const output = await runAndReadOutput(['--input-type=module', '--eval', combinedProgram], folder);
-    expect(output).toBe(programs.map(({ expectedOutput }) => expectedOutput).join('--\n'));
-  });
+  test.each(findBlocks('run').map((code, index) => [index + 1, code] as const))(
+    'program %i prints what its comments say',
+    makeLongWhere(/program (?!1 )/),
+    async (number, code) => {
+      const file = `program-${number}.mjs`;
+      writeFileSync(join(folder, file), code);
+      const expectedLines = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
+      expect(await runAndReadOutput([file], folder)).toBe(expectedLines.join(''));
+    },
+  );
 
   test('one server becomes leader, and another takes over when the lock is deleted', async () => {
     const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
@@ -116,7 +113,7 @@ describe('the documentation', () => {
     await client.clear('');
   });
 
-  test('the test for node:test passes', async () => {
+  test('the test for node:test passes', LONG, async () => {
     writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
     expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
@@ -163,7 +160,7 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
-  test('has a shell script that ends by itself', async () => {
+  test('has a shell script that ends by itself', LONG, async () => {
     const port = await findFreePorts(3);
     const [documentedScript = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');

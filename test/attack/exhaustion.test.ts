@@ -1,13 +1,15 @@
 /** Runs the resource exhaustion attack with fixed seeds. `exhaustion.long.test.ts` runs it with more, random seeds. */
 import { test } from 'vitest';
 import { attackByExhaustion } from './exhaustion-attack.ts';
+import { makeLongWhere } from '../support/long.ts';
 
-const SEED_COUNT = 120;
-
-test(
-  'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes',
-  { timeout: 60_000 },
-  () => {
-    for (let seed = 1; seed <= SEED_COUNT; seed++) attackByExhaustion(seed);
+test.each([
+  [1, 20],
+  [21, 120],
+])(
+  'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes: seeds %i to %i',
+  makeLongWhere(/seeds 21/),
+  (firstSeed, lastSeed) => {
+    for (let seed = firstSeed; seed <= lastSeed; seed++) attackByExhaustion(seed);
   },
 );

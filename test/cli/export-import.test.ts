@@ -23,6 +23,7 @@ import { toLatin1 } from '../../src/lib/bytes.ts';
 import { run } from '../../src/cli/main.ts';
 import { openOutput } from '../../src/cli/output-file.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
+import { LONG } from '../support/long.ts';
 
 let folder = '';
 let cluster: Cluster;
@@ -91,7 +92,7 @@ describe('oxide-kv export and import', () => {
     expect(await scanKeyValues('trip/')).toEqual(storedKeyValues);
   });
 
-  test('many keys and large values are transferred in batches and pages', async () => {
+  test('many keys and large values are transferred in batches and pages', LONG, async () => {
     const largeValue = 'x'.repeat(700_000);
     const lines = Array.from({ length: 1000 }, (_, i) => JSON.stringify({ key: `many/${i}`, value: `v${i}` }));
     for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
@@ -172,7 +173,7 @@ describe('oxide-kv export and import', () => {
     expect(longLineResult.err).toContain('line 2: it is longer than 16777216 bytes');
   });
 
-  test('reads a pipe only once, and writes into a pipe directly', async () => {
+  test('reads a pipe only once, and writes into a pipe directly', LONG, async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
     const lines = '{"key":"pipe/a","value":"1"}\n{"key":"pipe/b","value":"2"}\n';
@@ -224,7 +225,7 @@ describe('oxide-kv export and import', () => {
     expect(lstatSync(file).mode & 0o777).toBe(0o640);
   });
 
-  test('two concurrent exports each write a complete file, and leave nothing else behind', async () => {
+  test('two concurrent exports each write a complete file, and leave nothing else behind', LONG, async () => {
     const outputFolder = join(folder, 'own');
     mkdirSync(outputFolder);
     const results = await Promise.all([1, 2].map(() => runCommand(['export', join(outputFolder, 'a')])));

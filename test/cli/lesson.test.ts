@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { runInProcess } from './fake-context.ts';
+import { LONG } from '../support/long.ts';
 
 const LEVEL = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first
@@ -25,7 +26,7 @@ test('check exits with 0 for a valid level', async () => {
   expect(code).toBe(0);
 });
 
-test('check exits with 1 if the solution has an unnecessary action, also with --json', async () => {
+test('check exits with 1 if the solution has an unnecessary action, also with --json', LONG, async () => {
   const stdin = LEVEL.replace('crash n1', 'heal\ncrash n1');
   const { code, out } = await runInProcess(['lesson', 'check', '-', '--json'], { stdin });
   const checkResults: readonly unknown[] = out

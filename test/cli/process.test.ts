@@ -10,7 +10,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
-import { LONG } from '../support/long.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { BIN, runCli, CliProcess } from './processes.ts';
@@ -187,7 +187,7 @@ describe('serve', () => {
     });
   });
 
-  test('unusual keys round-trip unchanged', async () => {
+  test('unusual keys round-trip unchanged', LONG, async () => {
     const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];
     const sets = await Promise.all(keys.map((key) => runInProcess(['set', `odd/${key}`, key], { env })));
     expect(sets.map(({ code }) => code)).toEqual(keys.map(() => 0));
@@ -237,7 +237,7 @@ describe('serve', () => {
     expect(followerResult.out.trimEnd().split('\n')).toHaveLength(5);
   });
 
-  test('moves to the next free range of ports if a port is taken, or fails with --strict-ports', async () => {
+  test('moves to the next free range of ports if a port is taken, or fails with --strict-ports', LONG, async () => {
     const strictResult = await runInProcess([
       'serve',
       '--strict-ports',
@@ -256,7 +256,7 @@ describe('serve', () => {
     expect((await secondServer.stop('SIGINT')).exitStatus).toBe(0);
   });
 
-  test('starts as many nodes as an existing data directory has', async () => {
+  test('starts as many nodes as an existing data directory has', LONG, async () => {
     const restartedServer = new CliProcess([
       'serve',
       '--json',
@@ -336,6 +336,7 @@ test('node: three processes form a cluster, and two of them continue without the
 describe('demo without a terminal', () => {
   test.each([[[]], [['--simulated']]])(
     'explains why it prints plain lines instead of the dashboard, and stops cleanly: %j',
+    makeLongWhere(/\[\]/),
     async (options) => {
       const port = String(await findFreePorts(1));
       const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);

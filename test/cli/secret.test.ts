@@ -13,6 +13,7 @@ import { createNumberedEnvelope } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
+import { LONG } from '../support/long.ts';
 
 let directory = '';
 const resolveFile = (name: string): string => join(directory, name);
@@ -51,7 +52,7 @@ describe('node --secret', () => {
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
   });
 
-  test('rejects a node with a different secret, and both sides report the reason', async () => {
+  test('rejects a node with a different secret, and both sides report the reason', LONG, async () => {
     const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
     const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);

@@ -55,7 +55,7 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['del', '--prefix', 'k', '--json'])).out).toBe('{"ok":true,"deleted":5}\n');
   });
 
-  test('export the keys of both clusters, and import them into a different set of clusters', async () => {
+  test('export the keys of both clusters, and import them into a different set of clusters', LONG, async () => {
     for (const key of KEYS) await runCommand(['set', key, key, '--ttl', '1h']);
     const file = join(folder, 'all.jsonl');
     expect((await runCommand(['export', file])).code).toBe(0);
@@ -70,7 +70,7 @@ describe('commands on two clusters', () => {
     expect(keyValues.every(({ ttlMs = 0 }) => ttlMs > 3_000_000)).toBe(true);
   });
 
-  test('import skips the internal keys of a cluster', async () => {
+  test('import skips the internal keys of a cluster', LONG, async () => {
     for (const key of KEYS) await runCommand(['set', key, key]);
     const begin = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
     expect(await sendLine(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
@@ -183,7 +183,7 @@ describe('while a cluster is down', () => {
 });
 
 describe('clusters that do not belong together are rejected', () => {
-  test('a cluster that already holds unsharded keys, and a missing, foreign or repeated cluster', async () => {
+  test('a cluster that already holds unsharded keys, and a missing, foreign or repeated cluster', LONG, async () => {
     await runCommand(['set', 'own', '1'], c);
     await expectRejected(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();

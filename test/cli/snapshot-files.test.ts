@@ -58,7 +58,7 @@ describe('oxide-kv snapshot', () => {
 
   test.each(['memory', 'lsm'] as const)(
     'TTLs and lock tokens survive two restores with the %s engine',
-    makeLongWhere(/lsm/),
+    LONG,
     async (engine) => {
       let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
       await cluster.client().set('', 'empty key');

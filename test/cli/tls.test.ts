@@ -11,6 +11,7 @@ import { command as nodeCommand, parseNodeOptions } from '../../src/cli/commands
 import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 import { CliProcess, runCli } from './processes.ts';
+import { LONG } from '../support/long.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
 const resolvePath = (name: string): string => join(folder, name);
@@ -79,13 +80,13 @@ async function runGet(...args: readonly string[]): Promise<string> {
   return `${exitStatus} ${err}`;
 }
 
-test('a command without certificates explains what is missing', async () => {
+test('a command without certificates explains what is missing', LONG, async () => {
   expect(await runGet()).toMatch(/^69 .*This port requires TLS/);
   expect(await runGet('--ca', resolvePath('ca.pem'))).toMatch(/^69 .*it requires a client certificate/);
   expect(await runGet('--ca', resolvePath('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
 });
 
-test('a server warns of an expired certificate, and keeps reporting it while it runs', async () => {
+test('a server warns of an expired certificate, and keeps reporting it while it runs', LONG, async () => {
   writeFileSync(resolvePath('old.pem'), EXPIRED_CERT.cert);
   const expiredArgs = ['--cert', resolvePath('old.pem'), '--key', resolvePath('other.key')];
   const server = new CliProcess([

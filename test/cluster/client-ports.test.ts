@@ -79,7 +79,7 @@ describe('Cluster servers', () => {
 });
 
 describe('startStandaloneNode()', () => {
-  test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', async () => {
+  test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', LONG, async () => {
     const directory = temporaryDirectory();
     const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);

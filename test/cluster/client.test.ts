@@ -10,7 +10,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { makeLongWhere } from '../support/long.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
@@ -43,7 +43,7 @@ describe('faults injected into watches', () => {
 });
 
 describe('Cluster.reset()', () => {
-  test('deletes all keys and leases, using only a few log entries for 1,000 keys', async () => {
+  test('deletes all keys and leases, using only a few log entries for 1,000 keys', LONG, async () => {
     const cluster = await getCluster();
     const client = createStoreClient(cluster);
     const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
@@ -227,7 +227,7 @@ describe('Cluster.client()', () => {
     }
   });
 
-  test('matches each of many concurrent requests with its own response', async () => {
+  test('matches each of many concurrent requests with its own response', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const keys = Array.from({ length: 3000 }, (_, i) => `k${i}`);

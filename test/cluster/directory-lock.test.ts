@@ -7,6 +7,7 @@ import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
+import { LONG } from '../support/long.ts';
 
 describe('DirectoryLock.take()', () => {
   test('takes over from a killed process at once, even if it is a zombie', async () => {
@@ -80,7 +81,7 @@ describe('DirectoryLock.take()', () => {
   });
 });
 
-test('a killed `serve` can be restarted at once', async () => {
+test('a killed `serve` can be restarted at once', LONG, async () => {
   const port = String(await findFreePorts(1));
   const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
   for (let boot = 0; boot < 2; boot++) {

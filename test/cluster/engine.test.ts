@@ -66,7 +66,7 @@ function damageTables(directory: string): void {
   }
 }
 
-test('a node with damaged tables restarts by itself, and gets its data from its peers', async () => {
+test('a node with damaged tables restarts by itself, and gets its data from its peers', LONG, async () => {
   const dataDir = temporaryDirectory();
   const cluster = await startCluster({ dataDir, engine: 'lsm' });
   const events = collectEvents(cluster);

@@ -61,7 +61,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     expect([await client.getText('color'), await client.getText('size')]).toEqual(['red', 'big']);
   });
 
-  test('faults survive a crash, and reset() ends them', async () => {
+  test('faults survive a crash, and reset() ends them', LONG, async () => {
     const cluster = await getCluster();
     const node = cluster.node(1);
     node.setDisk('full');
@@ -123,7 +123,7 @@ describe('clocks', () => {
     expect(at(listEventsSinceFault(), 0)).toMatchObject({ node: leader.id, kind: 'clock' });
   });
 
-  test('a fast clock shortens timers that are already set', async () => {
+  test('a fast clock shortens timers that are already set', LONG, async () => {
     // With a normal clock, this key would outlive the test.
     const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();

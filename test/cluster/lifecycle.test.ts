@@ -129,7 +129,7 @@ describe('Cluster.start() rejects', () => {
     expect(await first.client().getText('a')).toBe('undisturbed');
   });
 
-  test('a log that is damaged in the middle, and names the file and the offset', async () => {
+  test('a log that is damaged in the middle, and names the file and the offset', LONG, async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 1, dataDir });
     const client = cluster.client();
@@ -181,7 +181,7 @@ describe('a torn tail of a log', () => {
   });
 });
 
-test('damaged data that no peer can restore is reported with advice on how to recover', async () => {
+test('damaged data that no peer can restore is reported with advice on how to recover', LONG, async () => {
   const dataDir = temporaryDirectory();
   const cluster = await startCluster({ nodes: 1, dataDir });
   for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
@@ -223,7 +223,7 @@ describe('pending calls settle:', () => {
     await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });
 
-  test('leader(), when there is no leader', async () => {
+  test('leader(), when there is no leader', LONG, async () => {
     const cluster = await getCluster();
     await Promise.all(cluster.nodes.map((node) => node.crash()));
     await expect(cluster.leader({ timeoutMs: 100 })).rejects.toMatchObject({ code: 'unavailable' });

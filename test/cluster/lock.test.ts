@@ -7,6 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };
@@ -171,7 +172,7 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   expect(values).toEqual(['2', undefined]);
 });
 
-test('servers that elect a leader with a lock continue after a long outage of the store', async () => {
+test('servers that elect a leader with a lock continue after a long outage of the store', LONG, async () => {
   const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
   onTestFinished(() => virtualCluster.stop());
   const { time } = virtualCluster;
@@ -212,7 +213,7 @@ test('servers that elect a leader with a lock continue after a long outage of th
 describe.each([
   ['one cluster', 1],
   ['shards', 2],
-])('work that outlives its lock, over %s', (_, clusterCount) => {
+])('work that outlives its lock, over %s', makeLongWhere(/shards/), (_, clusterCount) => {
   const open = async (): Promise<ClusterClient> => {
     const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
     const clients = clusters.map((each) => each.client());

@@ -121,7 +121,7 @@ describe('Cluster.removeNode()', () => {
 });
 
 describe('Cluster.replaceNode()', () => {
-  test('replaces a wiped node, and link faults apply to the new node', async () => {
+  test('replaces a wiped node, and link faults apply to the new node', LONG, async () => {
     const cluster = await startCluster({ nodes: 3 });
     const events = collectEvents(cluster);
     await cluster.client().set('a', '1');

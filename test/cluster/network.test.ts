@@ -221,7 +221,7 @@ describe('Cluster.link()', () => {
 });
 
 describe('Cluster.isolate()', () => {
-  test('on a follower, followed by rejoin(), does not disrupt the leader', async () => {
+  test('on a follower, followed by rejoin(), does not disrupt the leader', LONG, async () => {
     const cluster = await startCluster();
     const client = cluster.client();
     const before = cluster.view();

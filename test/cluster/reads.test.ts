@@ -2,13 +2,14 @@
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
+import { makeLongWhere } from '../support/long.ts';
 
 const READ_MODES: readonly (readonly [string, ClusterOptions])[] = [
   ['through a quorum round', {}],
   ['from a lease', { leaseReads: true }],
 ];
 
-describe.each(READ_MODES)('a read %s', (_, options) => {
+describe.each(READ_MODES)('a read %s', makeLongWhere(/quorum/), (_, options) => {
   test('sees earlier writes at every node, even after the leader is gone', async () => {
     await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
     const writer = cluster.client();

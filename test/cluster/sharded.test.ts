@@ -247,7 +247,7 @@ describe('Expiring keys, written across shards by a client that dies after the c
     expect(await readAll(store)).toEqual(KEYS.map(() => undefined));
   });
 
-  test('keep their remaining time to live when another client completes the commit', async () => {
+  test('keep their remaining time to live when another client completes the commit', LONG, async () => {
     const { store, clients } = await openShards();
     const committedMs = await commitAndDie(store, clients);
     await sleep(committedMs + TTL_MS / 2 - performance.now());

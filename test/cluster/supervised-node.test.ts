@@ -4,8 +4,9 @@ import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { startCluster, until } from './support.ts';
+import { LONG } from '../support/long.ts';
 
-test('the supervisor does not retain the result of a call while the thread lives', async () => {
+test('the supervisor does not retain the result of a call while the thread lives', LONG, async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage: unknown = runInNewContext('gc');
   if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');

@@ -17,7 +17,7 @@ afterAll(() => cluster.stop());
 
 const TRANSPORTS = listTransports(() => cluster);
 
-describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real etcd/), (_transport, open) => {
+describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|etcd/), (_transport, open) => {
   test('expires a key after its time to live and not before, unless it is set again', async () => {
     const client = await open();
     const beginMs = performance.now();
@@ -182,7 +182,7 @@ test.each([
   await client.close();
 });
 
-describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|a real etcd/), (_transport, open) => {
+describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|etcd/), (_transport, open) => {
   test('counts every concurrent call, including those of other clients', async () => {
     const [first, second] = [await open(), await open()];
     await first.delete('visits');
@@ -335,7 +335,7 @@ describe('lock()', () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test('changes its key when it is acquired and released, but not while it is held', async () => {
+  test('changes its key when it is acquired and released, but not while it is held', LONG, async () => {
     const client = cluster.client();
     const changes = client.watch('held')[Symbol.asyncIterator]();
     const first = changes.next();

@@ -51,7 +51,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     expect(await cluster.client({ node: id }).getText('b')).toBe(name);
   });
 
-  test('large values cross slow and lossy links, also to a node that restarts', async () => {
+  test('large values cross slow and lossy links, also to a node that restarts', LONG, async () => {
     const cluster = await getCluster();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
@@ -59,7 +59,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     await expectReplication(cluster, 'x'.repeat(1_000_000));
   });
 
-  test('a restarted node connects to a frozen peer once that peer thaws', async () => {
+  test('a restarted node connects to a frozen peer once that peer thaws', LONG, async () => {
     const cluster = await getCluster();
     cluster.node(1).freeze();
     await cluster.node(2).crash();

@@ -13,6 +13,7 @@ import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 
 /** Writes the files of a fixture into a new directory. */
 function unpackFixture(name: string): string {
@@ -37,7 +38,7 @@ function readTree(directory: string): readonly (readonly string[])[] {
     });
 }
 
-describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name) => {
+describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', makeLongWhere(/snapshot|lsm/), (name) => {
   test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
     const directory = unpackFixture(name);
     const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
@@ -67,7 +68,7 @@ test('inspect() does not report the log of a witness as damaged', () => {
   expect(step.value.findings).toHaveLength(1);
 });
 
-test('a cluster whose witness was removed starts with its data', async () => {
+test('a cluster whose witness was removed starts with its data', LONG, async () => {
   const client = (await startCluster({ dataDir: unpackFixture('removed') })).client();
   expect(await client.getText('a')).toBe('1');
   await client.set('b', '2');

@@ -26,7 +26,7 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
-import { makeLongWhere } from '../support/long.ts';
+import { LONG, makeLongWhere } from '../support/long.ts';
 import { createLogCommand } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
@@ -178,7 +178,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     },
   );
 
-  it('never lets single-key leases grow the lease table beyond its limit', () => {
+  it('never lets single-key leases grow the lease table beyond its limit', LONG, () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
     const keyLeaseTtl = encodeKeyLeaseTtl(1000);
@@ -225,7 +225,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     expect(replica.skippedCount).toBeLessThan(4 * 2500);
   });
 
-  it('reads the same keys as the model across runs of deleted keys', () => {
+  it('reads the same keys as the model across runs of deleted keys', LONG, () => {
     const random = new Random('gaps');
     const [replica, model] = [new Replica(engine), new KvModel()];
     const generateKey = (): string => formatKey(random.int(0, 300));
@@ -264,7 +264,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
 });
 
 describe('the budget', () => {
-  it('gives the same results on both engines, whatever they have compacted', () => {
+  it('gives the same results on both engines, whatever they have compacted', LONG, () => {
     const random = new Random('budgets');
     const [reference, ...compactingReplicas] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
     const reasons = new Set<string>();

@@ -4,6 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
+import { LONG } from '../support/long.ts';
 
 describe('InFlightMap', () => {
   test('behaves like a Map sorted by key, for any sequence of calls', () => {
@@ -53,7 +54,7 @@ describe('InFlightMap', () => {
     expect(inFlight.size).toBe(20);
   });
 
-  test('retains no deleted items, even after V8 has promoted the map to the old generation', () => {
+  test('retains no deleted items, even after V8 has promoted the map to the old generation', LONG, () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
     if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');

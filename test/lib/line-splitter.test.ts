@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';
+import { LONG } from '../support/long.ts';
 
 const toBytes = (text: string): Uint8Array => Buffer.from(text, 'latin1');
 
@@ -68,7 +69,7 @@ describe('LineSplitter', () => {
     },
   );
 
-  test('takes linear time for an endless line that arrives byte by byte', () => {
+  test('takes linear time for an endless line that arrives byte by byte', LONG, () => {
     const splitter = new LineSplitter(1_572_864);
     const oneByte = toBytes('x');
     const startedMs = performance.now();

@@ -13,6 +13,7 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
+import { LONG } from '../support/long.ts';
 
 const TINY_LSM: StorageChoice = {
   kind: 'lsm',
@@ -80,7 +81,7 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
-test('a backup on a disk that is too full suggests export, and the node keeps running', () => {
+test('a backup on a disk that is too full suggests export, and the node keeps running', LONG, () => {
   const { network } = startWithHistory(TINY_LSM);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;

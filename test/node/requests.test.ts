@@ -20,6 +20,7 @@ import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
+import { LONG } from '../support/long.ts';
 
 const PUT: WriteRequest = createWriteRequest(createPut('k', 'v'));
 const SESSION_PUT: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
@@ -67,16 +68,20 @@ describe('RequestTracker on a leader', () => {
     expect(fixture.requests.deadlineMs).toBe(Infinity);
   });
 
-  test('handles more committed proposals than the pending limit, as happens while a long log is applied after a start', () => {
-    const fixture = new RequestFixture();
-    for (const nowMs of [0, 1000]) {
-      const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
-      fixture.dispatch(nowMs, SELF, true);
-      for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
-      fixture.requests.expire(nowMs + 1000);
-    }
-    expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
-  });
+  test(
+    'handles more committed proposals than the pending limit, as happens while a long log is applied after a start',
+    LONG,
+    () => {
+      const fixture = new RequestFixture();
+      for (const nowMs of [0, 1000]) {
+        const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
+        fixture.dispatch(nowMs, SELF, true);
+        for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
+        fixture.requests.expire(nowMs + 1000);
+      }
+      expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
+    },
+  );
 
   test('serves a read from the current state once the read index is applied', () => {
     const fixture = new RequestFixture();

@@ -3,10 +3,15 @@ import { describe } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
+import { makeLongWhere } from '../support/long.ts';
 
 describe('node scripts', () => {
-  testScripts(new URL('scripts', import.meta.url), (source) => {
-    const script = createNodeScript();
-    return runScript(source, (command) => script.run(command));
-  });
+  testScripts(
+    new URL('scripts', import.meta.url),
+    (source) => {
+      const script = createNodeScript();
+      return runScript(source, (command) => script.run(command));
+    },
+    makeLongWhere(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
+  );
 });

@@ -132,7 +132,7 @@ describe.each([
     expect(requestFromLeader(network, createReadRequest('k7')).kind).toBe('read');
   });
 
-  test('on a leader: another node takes over, and no acknowledged write is lost', () => {
+  test('on a leader: another node takes over, and no acknowledged write is lost', LONG, () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
@@ -227,7 +227,7 @@ describe.each([
     expectNothingSetAside(fs);
   });
 
-  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
+  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', LONG, () => {
     const network = startClusterWithData(storage);
     const laggingNode = network.leader?.id === 1 ? 2 : 1;
     network.crash(laggingNode);

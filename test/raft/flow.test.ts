@@ -4,6 +4,7 @@ import { AssertionError } from '../../src/lib/assert.ts';
 import { Progress } from '../../src/raft/progress.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
+import { LONG } from '../support/long.ts';
 
 /**
  * The state of a leader that has not compacted its log (`base` is the last compacted index) and is in its first heartbeat round.
@@ -145,7 +146,7 @@ describe('replication', () => {
     ).toBe(true);
   });
 
-  it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
+  it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', LONG, () => {
     const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
     const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
     let rejectionCount = 0;

@@ -8,6 +8,7 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { ConnectionAdmission, Permit } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { StoreService } from './etcd/store-service.ts';
+import { makeLongWhere } from '../support/long.ts';
 
 const VALUE_BYTES = 1_000_000;
 
@@ -55,29 +56,38 @@ class Client {
   }
 }
 
-test.each([1, 6])('256 small transactions are in flight at once (%i encoded bytes per byte)', (encodedBytesPerByte) => {
-  const client = new Client(encodedBytesPerByte);
-  client.write('small', 64);
-  client.readAll();
-  client.write('small', 256);
-  expect(client.pendingReplies).toHaveLength(256);
-});
+test.each([1, 6])(
+  '256 small transactions are in flight at once (%i encoded bytes per byte)',
+  makeLongWhere(/\(1 /),
+  (encodedBytesPerByte) => {
+    const client = new Client(encodedBytesPerByte);
+    client.write('small', 64);
+    client.readAll();
+    client.write('small', 256);
+    expect(client.pendingReplies).toHaveLength(256);
+  },
+);
 
 test.each([
   [0, 256],
   [64, 60],
-])('after %i small results, a client that keeps reading gets all %i large results', (smallCount, largeCount) => {
-  const client = new Client(1);
-  client.write('small', smallCount);
-  client.readAll();
-  client.write('large', largeCount);
-  client.readAll();
-  expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
-  expect(client.admission.budget.usedBytes).toBe(0);
-});
+])(
+  'after %i small results, a client that keeps reading gets all %i large results',
+  makeLongWhere(/256 large/),
+  (smallCount, largeCount) => {
+    const client = new Client(1);
+    client.write('small', smallCount);
+    client.readAll();
+    client.write('large', largeCount);
+    client.readAll();
+    expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
+    expect(client.admission.budget.usedBytes).toBe(0);
+  },
+);
 
 test.each([1, 6])(
   'large results after small ones stay within the budget (%i encoded bytes per byte)',
+  makeLongWhere(/\(1 /),
   (encodedBytesPerByte) => {
     const client = new Client(encodedBytesPerByte);
     client.write('small', 64);

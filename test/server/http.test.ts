@@ -8,6 +8,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { openWire, sendAndReadAll } from './wire.ts';
+import { LONG } from '../support/long.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -200,7 +201,7 @@ describe('timeouts', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('a body may take longer than partialRequestMs as long as it keeps arriving', async () => {
+  test('a body may take longer than partialRequestMs as long as it keeps arriving', LONG, async () => {
     const wire = await openWire(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     wire.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);

@@ -7,6 +7,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { LARGE_KEY_VALUES } from './greedy-clients.ts';
 import { openWire } from './wire.ts';
+import { LONG } from '../support/long.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -34,7 +35,7 @@ async function fetchReadiness(): Promise<string> {
   return (await fetch(`http://127.0.0.1:${server.probePort}/readyz`)).text();
 }
 
-test('JSON watches that waited for memory get each change once', async () => {
+test('JSON watches that waited for memory get each change once', LONG, async () => {
   await openServer({ evictionMs: Infinity });
   const wires = await Promise.all(Array.from({ length: 8 }, () => openWire(server.port)));
   sockets.push(...wires.map(({ socket }) => socket));

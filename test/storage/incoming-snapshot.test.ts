@@ -8,6 +8,7 @@ import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
 import { computeIdentity, splitIntoSlices, buildSnapshotBytes } from '../support/snapshots.ts';
 import { failNthCall } from '../support/disk-faults.ts';
+import { LONG } from '../support/long.ts';
 
 const POSITION = { index: 9, term: 2 };
 const DIRECTORY = 'snapshots';
@@ -73,7 +74,7 @@ describe('IncomingSnapshot', () => {
     },
   );
 
-  test('resumes after a restart or a power cut, and every byte that it keeps is correct', () => {
+  test('resumes after a restart or a power cut, and every byte that it keeps is correct', LONG, () => {
     // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = splitIntoSlices(bytes);

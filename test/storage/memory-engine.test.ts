@@ -18,6 +18,7 @@ import {
   describeVersion,
   finishWork,
 } from '../support/version-model.ts';
+import { LONG } from '../support/long.ts';
 
 function createSubject(): EngineSubject {
   const engine = new MemoryEngine();
@@ -182,23 +183,27 @@ describe('MemoryEngine', () => {
     expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([describeVersion(model.get('5', NOW))]);
   });
 
-  test('freeze() yields the versions that a compaction would keep, even if versions are added and dropped during the iteration', () => {
-    for (const compactedRevision of [0, 3000, 10_000]) {
-      const { engine, model } = createFilledEngine('frozen', 10_000);
-      const expected = listRetained(model, compactedRevision);
-      engine.compact(compactedRevision);
-      const writer = new VersionWriter([engine], 10_000);
-      const actual: string[] = [];
-      for (const versions of engine.freeze()) {
-        actual.push(...versions.map(describeVersion));
-        writer.nextRevision();
-        writer.put(String(writer.revision % 150), encodeUtf8('later'));
-        engine.compact(writer.revision);
-        engine.doBackgroundWork();
+  test(
+    'freeze() yields the versions that a compaction would keep, even if versions are added and dropped during the iteration',
+    LONG,
+    () => {
+      for (const compactedRevision of [0, 3000, 10_000]) {
+        const { engine, model } = createFilledEngine('frozen', 10_000);
+        const expected = listRetained(model, compactedRevision);
+        engine.compact(compactedRevision);
+        const writer = new VersionWriter([engine], 10_000);
+        const actual: string[] = [];
+        for (const versions of engine.freeze()) {
+          actual.push(...versions.map(describeVersion));
+          writer.nextRevision();
+          writer.put(String(writer.revision % 150), encodeUtf8('later'));
+          engine.compact(writer.revision);
+          engine.doBackgroundWork();
+        }
+        expect(actual).toEqual(expected);
       }
-      expect(actual).toEqual(expected);
-    }
-  });
+    },
+  );
 
   test('freeze() excludes versions that are added to the current revision later', () => {
     const engine = new MemoryEngine();
@@ -241,7 +246,7 @@ describe('MemoryEngine', () => {
     expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow('newest version first');
   });
 
-  test('frees the memory of dropped versions', () => {
+  test('frees the memory of dropped versions', LONG, () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
     if (typeof collectGarbage !== 'function') throw new Error('There is no collector');

@@ -16,6 +16,7 @@ import { SoloNode, createHello } from '../../node/solo.ts';
 import { openKeyValues } from '../../../src/cli/offline/key-values.ts';
 import { readAllFiles, inspectDirectory } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { LONG } from '../../support/long.ts';
 
 const FIXTURE_FOLDER = new URL('../../fixtures/data/', import.meta.url);
 const DIRECTORY = 'data';
@@ -143,39 +144,43 @@ function nestTenTxns(create: (i: number) => Txn): Txn {
   );
 }
 
-test('old log entries are replayed without the limit on visited keys, although the same request would now be rejected', () => {
-  const fixture = loadFixture('log-without-budget.json');
-  const fs = createDisk(fixture, DIRECTORY);
-  const { incarnation } = openDataDirectory({
-    fs,
-    path: DIRECTORY,
-    cluster: undefined,
-    nodeId: 1,
-    createIncarnation: () => 'never used',
-  });
-  const solo = new SoloNode({ fs, voters: [1], incarnation });
-  solo.runTurns(10_000);
-  const replies = solo.submit(READ_ALL);
-  solo.runTurns();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
+test(
+  'old log entries are replayed without the limit on visited keys, although the same request would now be rejected',
+  LONG,
+  () => {
+    const fixture = loadFixture('log-without-budget.json');
+    const fs = createDisk(fixture, DIRECTORY);
+    const { incarnation } = openDataDirectory({
+      fs,
+      path: DIRECTORY,
+      cluster: undefined,
+      nodeId: 1,
+      createIncarnation: () => 'never used',
+    });
+    const solo = new SoloNode({ fs, voters: [1], incarnation });
+    solo.runTurns(10_000);
+    const replies = solo.submit(READ_ALL);
+    solo.runTurns();
+    expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
 
-  const puts = nestTenTxns((i) =>
-    createTxn(
-      [],
-      Array.from({ length: 100 }, (_, j) => createPut(`k/${i}/${j}`, '')),
-    ),
-  );
-  const compares = nestTenTxns(() =>
-    createTxn(
-      Array.from({ length: 60 }, () => compareUnchangedSince(createPrefixRange('k/'), 1000)),
-      [],
-    ),
-  );
-  solo.submit(createWriteRequest(puts));
-  const compareReplies = solo.submit(createWriteRequest(compares));
-  solo.runTurns();
-  expect(compareReplies).toMatchObject([{ result: { kind: 'rejected', reason: 'tooManyVisits' } }]);
-});
+    const puts = nestTenTxns((i) =>
+      createTxn(
+        [],
+        Array.from({ length: 100 }, (_, j) => createPut(`k/${i}/${j}`, '')),
+      ),
+    );
+    const compares = nestTenTxns(() =>
+      createTxn(
+        Array.from({ length: 60 }, () => compareUnchangedSince(createPrefixRange('k/'), 1000)),
+        [],
+      ),
+    );
+    solo.submit(createWriteRequest(puts));
+    const compareReplies = solo.submit(createWriteRequest(compares));
+    solo.runTurns();
+    expect(compareReplies).toMatchObject([{ result: { kind: 'rejected', reason: 'tooManyVisits' } }]);
+  },
+);
 
 test('a node recovers its vote, log and peers from the fixture of a cluster member, and continues with them', () => {
   const fixture = loadFixture('member-memory.json');

@@ -8,6 +8,7 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { writeSealedJson } from '../../../src/storage/sealed-json.ts';
 import { getStride } from '../../support/iterations.ts';
 import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
+import { LONG } from '../../support/long.ts';
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
@@ -196,7 +197,7 @@ describe('inspect()', () => {
     ]);
   });
 
-  test('random bytes in place of any file cause findings, and never an exception', () => {
+  test('random bytes in place of any file cause findings, and never an exception', LONG, () => {
     const random = new Random(20_261_123);
     for (let run = 0; run < 200; run++) {
       const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');

@@ -5,6 +5,7 @@ import { createTrace } from '../../../src/demo/lab/failure-trace.ts';
 import type { Failure, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { packBytes } from '../../../src/sim/time-travel/run-text.ts';
+import { LONG } from '../../support/long.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const TICK_STEP: FailureStep = {
@@ -28,16 +29,20 @@ const FAILURE: Failure = {
   reread: [],
 };
 
-test('the URL fragment of a long run keeps only the first 1000 steps, but its trace still ends in the final state', async () => {
-  const step = { ...TICK_STEP, printed: ['x'.repeat(2000)] };
-  const steps = Array.from({ length: 2000 }, () => step);
-  const decodedFailure = await parseFailureFragment(await createFailureFragment({ ...FAILURE, steps }));
-  expect(decodedFailure).toEqual({ ...FAILURE, steps: steps.slice(0, 1000), stepCount: 2000 });
-  const frames = createTrace(decodedFailure).map(({ servers }) =>
-    servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
-  );
-  expect([...new Set(frames)]).toEqual(['running 0, running 0', 'running 0, crashed 7', 'running 7, crashed 7']);
-});
+test(
+  'the URL fragment of a long run keeps only the first 1000 steps, but its trace still ends in the final state',
+  LONG,
+  async () => {
+    const step = { ...TICK_STEP, printed: ['x'.repeat(2000)] };
+    const steps = Array.from({ length: 2000 }, () => step);
+    const decodedFailure = await parseFailureFragment(await createFailureFragment({ ...FAILURE, steps }));
+    expect(decodedFailure).toEqual({ ...FAILURE, steps: steps.slice(0, 1000), stepCount: 2000 });
+    const frames = createTrace(decodedFailure).map(({ servers }) =>
+      servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
+    );
+    expect([...new Set(frames)]).toEqual(['running 0, running 0', 'running 0, crashed 7', 'running 7, crashed 7']);
+  },
+);
 
 const serializeFailure = (overrides: object): string => JSON.stringify({ ...FAILURE, stepCount: 1, ...overrides });
 

@@ -6,6 +6,7 @@ import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 const LEVEL_SOURCE = `# A new leader
 # cluster: 3 nodes, n1 n3 first
@@ -111,8 +112,12 @@ test.each([
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
-])('reports the problem of a level in which %j is replaced by %j', async (original, replacement, expectedMessage) => {
-  expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
-    expect.stringContaining(expectedMessage),
-  );
-});
+])(
+  'reports the problem of a level in which %j is replaced by %j',
+  makeLongWhere(/remove n3|add learner/),
+  async (original, replacement, expectedMessage) => {
+    expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
+      expect.stringContaining(expectedMessage),
+    );
+  },
+);

@@ -8,7 +8,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
@@ -35,7 +35,7 @@ test('the last level is the only one without a solution, and it disables no Raft
 /** One level of each chapter. */
 const SAMPLE_LEVELS = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
 
-test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
+test.each(SAMPLE_LEVELS)('$name is solved by its solution', makeLongWhere(/reads-need-a-majority/), async (level) => {
   const { evidence } = await playLevel(level, level.solution, executor);
   expect(evidence?.length).toBe(level.goals.length);
 });
@@ -144,7 +144,7 @@ test('the handout lists every level with its number, its sections of the paper, 
   );
 });
 
-test('the example level in README.md passes all checks', async () => {
+test('the example level in README.md passes all checks', LONG, async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
   const findings: LevelFinding[] = [];

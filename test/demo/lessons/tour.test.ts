@@ -6,6 +6,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 let executor: Executor;
 
@@ -134,22 +135,26 @@ function expectFacts(claims: readonly string[], fromIndex: number): void {
   ).toEqual([]);
 }
 
-test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
-  const { start, correctAnswer, end = [] } = defined(CLAIMS[page.title], page.title);
-  await startLesson(page, executor);
-  const startIndex = executor.time.trace().length;
-  expectFacts(start, startIndex);
-  const goals = parseGoals(page);
-  expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
-  for (const action of page.solution.map(parseAction)) await waitForNextLine(action, executor.perform(action));
-  expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
-  expectFacts(end, startIndex);
-  expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
-  expect(executor.time.violation()).toBeUndefined();
-  // A page stays short, and asks the student for at most one action.
-  expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
-  expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
-});
+test.each(TOUR)(
+  'the texts of the page "$title" agree with the state of the servers',
+  makeLongWhere(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
+  async (page) => {
+    const { start, correctAnswer, end = [] } = defined(CLAIMS[page.title], page.title);
+    await startLesson(page, executor);
+    const startIndex = executor.time.trace().length;
+    expectFacts(start, startIndex);
+    const goals = parseGoals(page);
+    expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
+    for (const action of page.solution.map(parseAction)) await waitForNextLine(action, executor.perform(action));
+    expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
+    expectFacts(end, startIndex);
+    expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
+    expect(executor.time.violation()).toBeUndefined();
+    // A page stays short, and asks the student for at most one action.
+    expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
+    expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
+  },
+);
 
 test('the tour defines the terms of the paper', () => {
   const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');

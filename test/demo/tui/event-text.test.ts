@@ -4,6 +4,7 @@ import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { describeEvent } from '../../../src/demo/tui/event-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { collectEvents, startCluster, until } from '../../cluster/support.ts';
+import { LONG } from '../../support/long.ts';
 
 /**
  * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The line for a
@@ -50,7 +51,7 @@ test('describes a partition, an election and the repair of a log', async () => {
   expect(JSON.parse(JSON.stringify(details))).toEqual(details);
 });
 
-test('names the new thread of a restarted node, as the view does', async () => {
+test('names the new thread of a restarted node, as the view does', LONG, async () => {
   const cluster = await startCluster();
   const events = collectEvents(cluster);
   const threadIds = (): readonly (number | undefined)[] => cluster.view().nodes.map(({ threadId }) => threadId);

@@ -5,7 +5,7 @@ import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { LONG } from '../../support/long.ts';
 
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
@@ -136,7 +136,7 @@ describe('a simulated cluster', () => {
 describe('a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins a row among thousands of keys (%s)',
-    makeLongWhere(/lsm/),
+    LONG,
     async (engine) => {
       const cluster = await startCluster({ engine, electionMs: 2000 });
       const client = cluster.client();

@@ -1,7 +1,7 @@
 /** Tests that the steps of the tour explain what happened in a simulated cluster, and nothing else. */
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { startStudent } from './student.ts';
 
 test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
@@ -35,7 +35,7 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   },
 );
 
-test('does not mention uncommitted or overwritten entries when no load is running', async () => {
+test('does not mention uncommitted or overwritten entries when no load is running', LONG, async () => {
   const student = await startStudent(5, 1);
   await student.followTour(4);
   await student.type(`isolate n${student.leader}`);
@@ -57,7 +57,7 @@ test('does not mistake a write to another key or the crash of a follower for the
   expect(student.page.command).toBe(`restart n${follower}`);
 });
 
-test('does not say that check-quorum deposed an isolated leader if that leader was restarted', async () => {
+test('does not say that check-quorum deposed an isolated leader if that leader was restarted', LONG, async () => {
   const student = await startStudent(5, 1);
   await student.followTour(4);
   const { leader } = student;

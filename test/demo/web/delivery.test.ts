@@ -4,6 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Chromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
@@ -28,6 +29,7 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
   // Apache's AddDefaultCharset declares a charset for every page.
   test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
     'the page works with the content type text/html%s',
+    makeLongWhere(/text\/html$|ISO/),
     async (suffix) => {
       charsetSuffix = suffix;
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the server listens on a TCP port

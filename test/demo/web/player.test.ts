@@ -7,7 +7,7 @@ import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { LONG } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
@@ -29,7 +29,7 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
   });
 
-  test('accepts no prediction once it is solved', async () => {
+  test('accepts no prediction once it is solved', LONG, async () => {
     const { name, question } = at(
       LEVELS.filter((level) => level.question !== undefined),
       0,
@@ -40,17 +40,21 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
   });
 
-  test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
-    const player = await openPlayer(FIRST_LEVEL.name);
-    const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
-    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
-    await playUntilPaused(player);
-    expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
-    await player.move('power cut');
-    expect(player.view.notice).toContain('not among the tools');
-  });
+  test(
+    'gives feedback on a typical wrong attempt, and rejects commands that are not among its tools',
+    LONG,
+    async () => {
+      const player = await openPlayer(FIRST_LEVEL.name);
+      const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
+      for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
+      await playUntilPaused(player);
+      expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
+      await player.move('power cut');
+      expect(player.view.notice).toContain('not among the tools');
+    },
+  );
 
-  test('says that time is paused after a move, and a hint replaces any notice', async () => {
+  test('says that time is paused after a move, and a hint replaces any notice', LONG, async () => {
     const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
     await player.move('crash n1');
     expect(player.view.notice).toBe(PAUSED_NOTICE);
@@ -136,6 +140,7 @@ describe('time', () => {
 describe('a link', () => {
   test.each(['', 'free'])(
     'reopens the same run of the scene "%s", even if the link omits the scene',
+    makeLongWhere(/free/),
     async (address) => {
       const player = await openPlayer(address);
       for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {

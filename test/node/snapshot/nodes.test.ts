@@ -3,7 +3,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { LONG } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE_BYTES,
@@ -45,6 +45,7 @@ describe('a follower far behind', () => {
 
   test.each([1, 2, 3, 4])(
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
+    makeLongWhere(/seed (?!1$)/),
     (seed) => {
       const { network } = startWithSnapshot({ keyCount: 60, valueBytes: 30_000, seed });
       degradeLinks(network, { lossChance: 0.1, duplicateChance: 0.2, reorderChance: 1, jitterMs: 5 });
@@ -55,7 +56,7 @@ describe('a follower far behind', () => {
     },
   );
 
-  test('starts no election while snapshot parts arrive, even if no heartbeat gets through', () => {
+  test('starts no election while snapshot parts arrive, even if no heartbeat gets through', LONG, () => {
     const { network, observer } = startWithSnapshot({ keyCount: 900, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     network.messages.startDropping(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
@@ -89,7 +90,7 @@ describe('a follower far behind', () => {
     expect(observer.transferOutcomes.at(-1)).toBe('installed');
   });
 
-  test('has its transfer aborted while it is down, and restarted when it returns', () => {
+  test('has its transfer aborted while it is down, and restarted when it returns', LONG, () => {
     const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     runUntilBytesSent(network, observer, 1_000_000);
@@ -123,7 +124,7 @@ describe('a follower far behind', () => {
     },
   );
 
-  test('is sent nothing twice while it installs, however long that takes', () => {
+  test('is sent nothing twice while it installs, however long that takes', LONG, () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     observer.onAck = (offset) => {
@@ -150,7 +151,7 @@ describe('a follower far behind', () => {
     );
   });
 
-  test('receives its snapshot even if the leader loses and regains leadership meanwhile', () => {
+  test('receives its snapshot even if the leader loses and regains leadership meanwhile', LONG, () => {
     const { network, observer } = startWithSnapshot({ keyCount: 800, valueBytes: 10_000 });
     const random = new Random('leaders');
     network.runUntilElected();
@@ -220,7 +221,7 @@ describe('a leader', () => {
     expect(last.index - first).toBeLessThan(115);
   });
 
-  test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
+  test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', LONG, () => {
     const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);
     const leader = network.runUntilElected();
     const confirmationTimesMs: number[] = [];

@@ -11,13 +11,17 @@ import { GrpcClient } from './grpc-client.ts';
 const getPorts = useCluster();
 
 describe.each(ROLES)('a %s', makeLongWhere(/follower/), (role) => {
-  testScripts(new URL('scripts/calls', import.meta.url), async (source) => {
-    const client = new GrpcClient(at(await getPorts(role), 0));
-    const script = new CallScript(client);
-    await script.reset();
-    const output = await runScriptAsync(source, (command) => script.run(command));
-    script.assertAllConsumed();
-    client.close();
-    return output;
-  });
+  testScripts(
+    new URL('scripts/calls', import.meta.url),
+    async (source) => {
+      const client = new GrpcClient(at(await getPorts(role), 0));
+      const script = new CallScript(client);
+      await script.reset();
+      const output = await runScriptAsync(source, (command) => script.run(command));
+      script.assertAllConsumed();
+      client.close();
+      return output;
+    },
+    makeLongWhere(/random-ranges/),
+  );
 });

@@ -10,11 +10,14 @@ import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 const getPorts = useCluster();
 
-describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
-  testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
+describe('etcdctl', skipBecause(ETCDCTL_PROBLEM), () => {
+  describe.each(ROLES)('at a %s', makeLongWhere(/leader/), (role) => {
+    testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
+  });
 });
 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {

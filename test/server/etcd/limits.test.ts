@@ -120,7 +120,7 @@ function isBehind({ responses }: Call): boolean {
 }
 
 describe('responses', () => {
-  test('a client that reads nothing is sent only a few responses, and is reset', async () => {
+  test('a client that reads nothing is sent only a few responses, and is reset', LONG, async () => {
     service.apply(createPut('k', 'v'.repeat(MIB)));
     // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b64('k') };
@@ -131,7 +131,7 @@ describe('responses', () => {
     expect(service.requests.length).toBeLessThan(40);
   });
 
-  test('watches that are read slowly delay no other call on their connection', async () => {
+  test('watches that are read slowly delay no other call on their connection', LONG, async () => {
     const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const reader = new GrpcClient(lenientServer.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
@@ -170,7 +170,7 @@ describe('requests', () => {
     expect(await call.outcome).toMatchObject({ code: 3, message: 'the call ended without a request' });
   });
 
-  test('half-sent requests are kept up to a limit, and then rejected', async () => {
+  test('half-sent requests are kept up to a limit, and then rejected', LONG, async () => {
     const partialMessage = Buffer.alloc(MIB);
     // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
     partialMessage.writeUInt32BE(2 * MIB - 8, 1);

@@ -29,6 +29,7 @@ import { generateOperation } from '../../support/kv-generators.ts';
 import { KvModel } from '../../support/kv-model.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { LONG } from '../../support/long.ts';
 
 type Response = TypeOf<typeof WatchResponse>;
 type CreateOptions = Partial<TypeOf<typeof WatchCreateRequest>>;
@@ -320,7 +321,7 @@ describe('a client that reads nothing', () => {
     for (let id = 0; id < 20; id++) expect(client.listEvents(id)).toEqual(fastClient.listEvents(0));
   });
 
-  test('costs no more with many streams, and receives everything once it reads', () => {
+  test('costs no more with many streams, and receives everything once it reads', LONG, () => {
     const store = new Store();
     const connection = new Connection();
     const clients = Array.from({ length: 40 }, () => new Client(store, connection));
@@ -346,7 +347,7 @@ describe('a client that reads nothing', () => {
     for (const client of clients) expect(client.listEvents(0)).toEqual(clients[0]?.listEvents(0));
   });
 
-  test('cannot send requests without limit', () => {
+  test('cannot send requests without limit', LONG, () => {
     const client = new Client(new Store());
     client.unsentBytesFactor = 1;
     const floodWithRequests = (): void => {
@@ -411,7 +412,7 @@ function receiveLikeGoClient(responses: readonly Response[]): ReadonlyMap<number
   return eventsByWatch;
 }
 
-test('no other response comes between the fragments of a revision', async () => {
+test('no other response comes between the fragments of a revision', LONG, async () => {
   const counts = { fragments: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= scaleIterations(40); seed++) {
     const random = new Random(`fragments ${seed}`);

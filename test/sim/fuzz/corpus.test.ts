@@ -12,8 +12,11 @@ const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'
 /** A seed takes at most a second on an idle machine, but longer on a busy one. */
 const TIMEOUT_MS = 60_000;
 
-/** These seeds take a second or more each, so only corpus.long.test.ts runs them. */
+/** These seeds take half a second or more each, so only corpus.long.test.ts runs them. */
 const SLOW_SEEDS: ReadonlySet<string> = new Set([
+  'core 105865',
+  'log 2',
+  'log 25',
   'full 5',
   'disk 31',
   'disk 77',

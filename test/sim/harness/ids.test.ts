@@ -8,6 +8,7 @@ import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { IdGenerator, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
 import { captureWarnings } from './failure.ts';
+import { LONG } from '../../support/long.ts';
 
 /** Generates ids in the ways that programs commonly do. */
 async function generateIds(): Promise<readonly string[]> {
@@ -33,22 +34,26 @@ function generateNumbers(): readonly number[] {
   return [Math.random(), randomInt(100), randomInt(5, 10), randomBytes(1).readUInt8(), one, two];
 }
 
-test('ids never repeat, even for the same seed, whereas other random numbers depend on the seed alone', async () => {
-  const runs: { readonly ids: readonly string[]; readonly numbers: readonly number[] }[] = [];
-  const body = async (): Promise<void> => {
-    // A library may pre-generate ids, and may do so in some runs only.
-    if (runs.length % 2 === 0) randomBytes(1000);
-    const numbers = generateNumbers();
-    const ids = (await Promise.all([generateIds(), generateIds(), generateIds()])).flat();
-    ids.push(String(randomInt(2 ** 48 - 1)));
-    runs.push({ ids, numbers });
-  };
-  for (let i = 0; i < 10; i++) await simulate({ seeds: 1 }, body);
-  const allIds = runs.flatMap(({ ids }) => ids);
-  expect(allIds.length).toBeGreaterThan(600);
-  expect(new Set(allIds).size).toBe(allIds.length);
-  expect(new Set(runs.map(({ numbers }) => numbers.join())).size).toBe(1);
-});
+test(
+  'ids never repeat, even for the same seed, whereas other random numbers depend on the seed alone',
+  LONG,
+  async () => {
+    const runs: { readonly ids: readonly string[]; readonly numbers: readonly number[] }[] = [];
+    const body = async (): Promise<void> => {
+      // A library may pre-generate ids, and may do so in some runs only.
+      if (runs.length % 2 === 0) randomBytes(1000);
+      const numbers = generateNumbers();
+      const ids = (await Promise.all([generateIds(), generateIds(), generateIds()])).flat();
+      ids.push(String(randomInt(2 ** 48 - 1)));
+      runs.push({ ids, numbers });
+    };
+    for (let i = 0; i < 10; i++) await simulate({ seeds: 1 }, body);
+    const allIds = runs.flatMap(({ ids }) => ids);
+    expect(allIds.length).toBeGreaterThan(600);
+    expect(new Set(allIds).size).toBe(allIds.length);
+    expect(new Set(runs.map(({ numbers }) => numbers.join())).size).toBe(1);
+  },
+);
 
 function generateMaskedIds(seed: number): readonly string[] {
   const ids = new IdGenerator(String(seed), createIdMask());

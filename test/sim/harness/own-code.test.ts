@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { LONG } from '../../support/long.ts';
 
 const POLL_MS = 100;
 
@@ -59,7 +60,7 @@ async function runWatchedCounter({ spawn, client, settle }: Simulation): Promise
   expect(watchedSums).toEqual(Array.from({ length: 11 - first }, (_, i) => first + i));
 }
 
-test('the signal of a lock is aborted before another process acquires the lock', async () => {
+test('the signal of a lock is aborted before another process acquires the lock', LONG, async () => {
   await simulate({ seeds: scaleIterations(150) }, runLockCompetition);
 });
 

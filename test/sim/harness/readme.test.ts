@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { LONG } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { findBlocks, compileExample } from '../../support/readme.ts';
 
 const README = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
@@ -38,15 +38,19 @@ function formatReport(error: unknown): string {
   return text.replace(' // Object.is equality', '');
 }
 
-test.each(BUG_EXAMPLES)('%s: the bug is found, and reported as the guide shows', async (marker) => {
-  const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
-  expect(`${formatReport(error)}\n`).toBe(findBlocks(marker, README)[1]);
-});
+test.each(BUG_EXAMPLES)(
+  '%s: the bug is found, and reported as the guide shows',
+  makeLongWhere(/^(?!visits)/),
+  async (marker) => {
+    const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
+    expect(`${formatReport(error)}\n`).toBe(findBlocks(marker, README)[1]);
+  },
+);
 
 test.each(BUG_EXAMPLES)('%s: the fix passes', LONG, async (marker) => {
   await runExample([marker, `${marker}-repaired`], scaleIterations(100));
 });
 
-test('HTTP handlers can be simulated', async () => {
+test('HTTP handlers can be simulated', LONG, async () => {
   await runExample(['http'], 50);
 });

@@ -20,6 +20,7 @@ import {
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -84,7 +85,7 @@ describe('checkHistory() finishes in time', () => {
       500,
     ],
     ['300 operations of 32 clients on a key', { ...MIXED_HISTORY, processes: 32 }, 1, 500],
-  ])('%s', (_, params, keys, limitMs) => {
+  ])('%s', makeLongWhere(/100,000/), (_, params, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
       generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
     ).flat();

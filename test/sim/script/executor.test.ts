@@ -21,7 +21,7 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
   return { executor, run };
 }
 
-test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
+test('actions that need virtual time fail with a message that suggests the simulated demo', LONG, async () => {
   const { run } = openExecutor(await getSharedCluster());
   const timeCommands = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messageCommands = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
@@ -29,7 +29,7 @@ test('actions that need virtual time fail with a message that suggests the simul
     await expect(run(line), line).rejects.toThrow('demo --simulated');
 });
 
-test('all other actions work on a real cluster under load', async () => {
+test('all other actions work on a real cluster under load', LONG, async () => {
   const cluster = await startCluster();
   const { executor, run } = openExecutor(cluster);
   await run('load 100');
@@ -103,7 +103,7 @@ test('a reset of a simulated cluster ends its disk and clock faults, and causes 
   expect(executor.summary.verdict).not.toBe('violated');
 });
 
-test('the load keeps its rate, and undoing a change restores the previous rate', async () => {
+test('the load keeps its rate, and undoing a change restores the previous rate', LONG, async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
   const { executor, run } = openExecutor(cluster);

@@ -275,33 +275,37 @@ describe('reset', () => {
     'wipe n1\nwipe n2',
     'wipe n1\nwipe n2\nwipe n3',
     'remove n1\nremove n2\ncrash n3',
-  ])('undoes %j', makeLongWhere(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe)/), async (script) => {
-    await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
-    await put('a');
-    const revision = await readRevision();
-    await run(script);
-    // If the script has left no majority, this write is still pending when the reset begins.
-    const pendingPut = put('/jobs/late');
-    await call('Maintenance/Alarm', {});
-    await run('reset');
-    await pendingPut;
-    expect(store.cluster.view().time?.isRunning).toBe(false);
-    const watch = await openWatch();
-    await run('run 1s');
-    const fullRange = await call('KV/Range', { key: toBase64('\0'), range_end: toBase64('\0') });
-    expect(Object(at(fullRange.responses, 0)).kvs).toBeUndefined();
-    expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
-    expect(await readRevision()).toBeGreaterThan(revision);
-    for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
-    await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
-    await run('run 100ms');
-    const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
-    const hardware = { disk: 'healthy', clock: 'normal' };
-    expect(store.cluster.view()).toMatchObject({
-      links: [],
-      nodes: [1, 2, 3].map((id) => ({ id, state: 'running', memberRole: 'voter', hardware, status })),
-    });
-  });
+  ])(
+    'undoes %j',
+    makeLongWhere(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe|add learner|(?:lose response|fail 3) \/jobs)/),
+    async (script) => {
+      await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
+      await put('a');
+      const revision = await readRevision();
+      await run(script);
+      // If the script has left no majority, this write is still pending when the reset begins.
+      const pendingPut = put('/jobs/late');
+      await call('Maintenance/Alarm', {});
+      await run('reset');
+      await pendingPut;
+      expect(store.cluster.view().time?.isRunning).toBe(false);
+      const watch = await openWatch();
+      await run('run 1s');
+      const fullRange = await call('KV/Range', { key: toBase64('\0'), range_end: toBase64('\0') });
+      expect(Object(at(fullRange.responses, 0)).kvs).toBeUndefined();
+      expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
+      expect(await readRevision()).toBeGreaterThan(revision);
+      for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
+      await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
+      await run('run 100ms');
+      const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
+      const hardware = { disk: 'healthy', clock: 'normal' };
+      expect(store.cluster.view()).toMatchObject({
+        links: [],
+        nodes: [1, 2, 3].map((id) => ({ id, state: 'running', memberRole: 'voter', hardware, status })),
+      });
+    },
+  );
 
   test('keeps watches open, or ends them with the compaction error if the history is lost', async () => {
     const watch = await openWatch();

@@ -4,6 +4,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 
 const KV = '/etcdserverpb.KV';
 const LEASE = '/etcdserverpb.Lease';
@@ -60,6 +61,7 @@ test.each(['run', 'stop'])(
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',
+  makeLongWhere(/freeze|disk|load/),
   async (fault) => {
     await run(`transfer n1\n${fault}`);
     await put('first');
@@ -90,7 +92,7 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   expect(await hasKey('session')).toBe(false);
 });
 
-test('a renewal that arrives during a jump in time gets its response afterwards', async () => {
+test('a renewal that arrives during a jump in time gets its response afterwards', LONG, async () => {
   await putWithNewLease('session', '7', 3600);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   // With a node down, the jump takes long enough for the renewal to arrive.

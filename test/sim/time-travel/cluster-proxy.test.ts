@@ -7,6 +7,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { TestStore, type TestStoreOptions } from '../../../src/sim/script/test-server.ts';
 import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 /** The key "a" in base64. */
 const KEY = 'YQ==';
@@ -65,6 +66,7 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
   'a write in flight takes effect once and a watch sees it once, at whatever moment the fault "%s" hits the leader',
+  makeLongWhere(/freeze|isolate/),
   async (fault) => {
     const { store, run, put, watch } = await startStore();
     const { cluster } = store;

@@ -3,6 +3,7 @@ import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
 import type { ShownView } from '../../../src/sim/time-travel/view.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
+import { LONG } from '../../support/long.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
@@ -75,7 +76,7 @@ describe('PastViews', () => {
     expect(laterStatus?.local.recentKeys).toBe(earlierStatus?.local.recentKeys);
   });
 
-  test('discards the oldest views when it is full', () => {
+  test('discards the oldest views when it is full', LONG, () => {
     const past = createPastViews(5000, []);
     // Without events, this goes back to the oldest view. Between 1,800 and 2,000 views are kept.
     past.stepBack('event');

@@ -4,6 +4,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
+import { makeLongWhere } from '../../support/long.ts';
 
 /**
  * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F follower, X
@@ -133,6 +134,7 @@ describe('a rule that is switched off', () => {
     ],
   ])(
     '%s violates %s, and the same run with the rule on does not',
+    makeLongWhere(/commits-one-short|trusts-one-peer|repeats-retries/),
     async (broken, property, nodes, script, causeMessageName) => {
       const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
       await withExecutor({ ...setup, broken }, async (executor) => {

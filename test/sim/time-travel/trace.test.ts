@@ -5,7 +5,7 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { LONG, makeLongWhere } from '../../support/long.ts';
 import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
 const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
@@ -34,7 +34,7 @@ describe('a trace', () => {
     expect(tracedRun).toEqual({ hash: untracedRun?.hash, hasFrames: true });
   });
 
-  test('has complete logs without session entries, and reuses unchanged objects between frames', () =>
+  test('has complete logs without session entries, and reuses unchanged objects between frames', LONG, () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       await runCommands(executor, ELECTION_SCRIPT);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
@@ -45,7 +45,8 @@ describe('a trace', () => {
       for (const [i, { log }] of readLastFrame(executor).servers.entries())
         expect(log).toBe(at(earlierFrame.servers, i).log);
       expect(executor.time.trace()).toBe(executor.time.trace());
-    }));
+    }),
+  );
 
   test('names the entries of a membership change as the paper does', () =>
     withExecutor(PAPER_SETUP, async (executor) => {

@@ -6,6 +6,7 @@ import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { until } from '../../cluster/support.ts';
+import { LONG } from '../../support/long.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 const students: Student[] = [];
@@ -136,7 +137,7 @@ async function runMemberChanges(student: Student): Promise<void> {
 }
 
 describe('VirtualCluster', () => {
-  test('changes its members', async () => {
+  test('changes its members', LONG, async () => {
     await runMemberChanges(await Student.start());
   });
 
@@ -191,7 +192,7 @@ describe('VirtualCluster', () => {
     await student.stepUntil(() => student.isDone('set color red'));
   });
 
-  test('finishes starting in a process whose event loop has nothing else to keep it alive', () => {
+  test('finishes starting in a process whose event loop has nothing else to keep it alive', LONG, () => {
     const program = new URL('../../../dist/src/sim/time-travel/virtual-cluster.js', import.meta.url);
     const script = `const { VirtualCluster } = await import('${program.href}');
       const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });

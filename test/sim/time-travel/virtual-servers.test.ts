@@ -6,6 +6,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { sendLine, until } from '../../cluster/support.ts';
+import { LONG } from '../../support/long.ts';
 
 async function startCluster(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
@@ -32,7 +33,7 @@ describe('the servers of a VirtualCluster', () => {
     expect(await client.getText('color')).toBe('red');
   });
 
-  test('reject an oversized request, and the run can still be shared', async () => {
+  test('reject an oversized request, and the run can still be shared', LONG, async () => {
     const cluster = await startCluster();
     cluster.time.control('run');
     const largeValue = 'x'.repeat(LIMITS.requestBytesMax);

@@ -32,9 +32,10 @@ import {
   getLsmStats,
   countTablesPerLevel,
 } from './lsm-support.ts';
+import { LONG } from '../../support/long.ts';
 
 describe('LsmStore', () => {
-  test('data moves down the levels, and each level is within its size limit once compaction is done', () => {
+  test('data moves down the levels, and each level is within its size limit once compaction is done', LONG, () => {
     const { store, model } = createFilledStore(TINY_OPTIONS, { rounds: 20, keys: 1000 });
     const tableCounts = countTablesPerLevel(store);
     expect(tableCounts.filter((count) => count > 0).length).toBeGreaterThan(2);

@@ -13,6 +13,7 @@ import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { scaleIterations } from '../../../support/iterations.ts';
+import { LONG } from '../../../support/long.ts';
 
 /** The node is the only voter, so everything on its disk may be committed. */
 const initialConfig = bootstrapConfig([1]);
@@ -177,13 +178,17 @@ describe('the comparison detects a log', () => {
 });
 
 describe('runLog()', () => {
-  it('is deterministic, and finds no violation in correct cores with correct logs', { timeout: 180_000 }, () => {
-    for (let seed = 1; seed <= scaleIterations(30); seed++) {
-      const { report, failure } = runLog({ seed }, mutantRegistry);
-      expect(failure, `seed ${seed}`).toBeUndefined();
-      if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
-    }
-  });
+  it(
+    'is deterministic, and finds no violation in correct cores with correct logs',
+    { ...LONG, timeout: 180_000 },
+    () => {
+      for (let seed = 1; seed <= scaleIterations(30); seed++) {
+        const { report, failure } = runLog({ seed }, mutantRegistry);
+        expect(failure, `seed ${seed}`).toBeUndefined();
+        if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
+      }
+    },
+  );
 
   it.each([
     ['truncates-only-in-memory', 12],
