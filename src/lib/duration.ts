@@ -1,3 +1,5 @@
+/** Parses the durations in command-line options and script commands. */
+
 const UNITS_MS: ReadonlyMap<string, number> = new Map([
   ['ms', 1],
   ['s', 1000],
