@@ -467,26 +467,41 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   const TAIL = encodeUtf8('tail');
   // The first number is the tag of the envelope in codec.ts: 1 is `raft`, 2 `hello`, 6 `snapshotPart`, 8 `snapshotEnd`, 9
   // `forward` and 10 `forwarded`. In a `raft` envelope, the second number is the tag of the message: 2 is `voteReply`, 3 `append`
-  // and 6 `heartbeat`. The next test has valid versions of these frames.
-  it.each<[string, readonly RawField[]]>([
-    ['no fields', []],
-    ['an unknown envelope', [99, 1, 2, 3]],
-    ['an unknown message', [1, 99, 0, 1, 2, 5]],
-    ['a missing field', [1, 6, 0, 1, 2, 5, 9]],
-    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0]],
-    ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2]],
-    ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4]],
-    ['bytes that are not log entries', [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3]],
-    ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3]],
-    ['a length that exceeds the remaining bytes', [9, 1, 2, { count: 5 }, 1, 2, 3, 4]],
-    ['an unknown error code', [10, 1, 9, 0, 99, '']],
-    ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL]],
-    ['an empty part at an offset beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 5, 0, NO_BYTES]],
-    ['an unknown outcome of a snapshot transfer', [8, 5, 3, 4]],
-    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2]],
-    ['a list that announces four billion items', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
-  ])('rejects %s', (_, fields) => {
-    expect(ENVELOPES_CODEC.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
+  // and 6 `heartbeat`. In `forward` and `forwarded`, the third number is the tag of the request or reply: 1 is `write`, and 8
+  // `error`. The last column is the reason for the rejection. The next test has valid versions of these frames.
+  it.each<[string, readonly RawField[], string]>([
+    ['no fields', [], 'cut short'],
+    ['an unknown envelope', [99, 1, 2, 3], 'kind is 0x63'],
+    ['an unknown message', [1, 99, 0, 1, 2, 5], 'kind is 0x63'],
+    ['a missing field', [1, 6, 0, 1, 2, 5, 9], 'an unterminated number'],
+    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0], 'bytes after its end'],
+    ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2], 'flags are 0x2'],
+    ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4], 'flags are 0x2'],
+    [
+      'bytes that are not log entries',
+      [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3],
+      'entries that cannot be read',
+    ],
+    ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3], 'follow prev'],
+    ['a length that exceeds the remaining bytes', [9, 1, 1, { count: 5 }, 1, 2, 3, 4], '5 items are too many'],
+    ['an unknown error code', [10, 1, 8, 0, 99, ''], 'an unknown enum value'],
+    ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL], 'beyond totalBytes'],
+    [
+      'an empty part at an offset beyond the end of its snapshot',
+      [6, 5, 3, 100, 4, 4, 0, 5, 0, NO_BYTES],
+      'beyond totalBytes',
+    ],
+    ['an unknown outcome of a snapshot transfer', [8, 5, 3, 4], 'an unknown enum value'],
+    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2], '3 items are too many'],
+    [
+      'a list that announces four billion items',
+      [2, 'c', { count: 0xffff_ffff }, 1, 2],
+      '4294967295 items are too many',
+    ],
+  ])('rejects %s', (_, fields, reason) => {
+    const frame = encodeRawFrame(...fields);
+    expect(ENVELOPES_CODEC.decodeIfValid(frame)).toBeUndefined();
+    expect(() => ENVELOPES_CODEC.decode(frame)).toThrow(reason);
   });
 
   it('accepts valid versions of the frames above', () => {
@@ -497,6 +512,7 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
     );
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(9, 1, 1, { count: 4 }, 1, 2, 3, 4))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
