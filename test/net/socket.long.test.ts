@@ -9,6 +9,7 @@ import { writePrefix } from '../../src/net/grpc-frames.ts';
 import { type Handshake, PeerCall } from '../../src/net/peer-stream.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
+import { PROTOCOL_VERSION } from '../../src/net/socket.ts';
 import {
   HELLO,
   describeTransport,
@@ -30,19 +31,23 @@ afterEach(async () => {
 describeTransport('SocketTransport', () => createTransportFixture());
 
 /** Encodes the first frames of one end of a connection, with these header fields. */
-function encodeOpeningFrames(fields: Readonly<Record<string, string>>): Uint8Array {
+function encodeOpeningFrames(fields: Readonly<Record<string, string>>, streamId = 1): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
-  return concatBytes([buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, 1, encoded)]);
+  return concatBytes([buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, streamId, encoded)]);
+}
+
+/** Creates the header fields of a call whose handshake header is `text`. */
+function createCallHeaders(text: string, path = '/oxide_kv.Peers/Stream'): Readonly<Record<string, string>> {
+  return { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
 }
 
 /** Encodes the beginning of a call whose handshake header is `text`. */
-function encodeCall(text: string, path = '/oxide_kv.Peers/Stream'): Uint8Array {
-  const headers = { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
-  return concatBytes([PREFACE, encodeOpeningFrames(headers)]);
+function encodeCall(text: string, path?: string): Uint8Array {
+  return concatBytes([PREFACE, encodeOpeningFrames(createCallHeaders(text, path))]);
 }
 
 /** Encodes the handshake of a node. `runId` identifies its process, and `protocol` defaults to the current protocol version. */
-function encodeHandshake(id: number | string, runId: number = 5, protocol: number = 6): Uint8Array {
+function encodeHandshake(id: number | string, runId: number = 5, protocol: number = PROTOCOL_VERSION): Uint8Array {
   return encodeCall(`${protocol} ${id} ${runId} 0.9.0`);
 }
 
@@ -62,14 +67,14 @@ const HANDSHAKE = encodeHandshake(2);
 const VALID_MESSAGE = encodeMessage(createNumberedEnvelope(7));
 
 /** Starts node 1, with a peer 2 at an address where nobody listens. */
-async function startLoneNode(): Promise<{
+async function startLoneNode(options?: Parameters<typeof TestNode.open>[3]): Promise<{
   readonly node: TestNode;
   readonly port: number;
   readonly peerPort: number;
 }> {
   const port = await findFreePorts(1);
   const peerPort = await findFreePorts(1);
-  const node = await TestNode.open(1, port, { id: 2, port: peerPort });
+  const node = await TestNode.open(1, port, { id: 2, port: peerPort }, options);
   cleanups.push(() => node.transport.close());
   return { node, port, peerPort };
 }
@@ -90,7 +95,12 @@ interface FakePeer {
   readonly received: (Handshake | readonly Envelope[] | undefined)[];
 }
 
-async function connectAsNode(port: number, id: number, runId: number = 5, protocol: number = 6): Promise<FakePeer> {
+async function connectAsNode(
+  port: number,
+  id: number,
+  runId: number = 5,
+  protocol: number = PROTOCOL_VERSION,
+): Promise<FakePeer> {
   const received: FakePeer['received'] = [];
   const peer = new PeerCall(await openSocket(port), 'client', {
     onHandshake: (handshake) => {
@@ -111,21 +121,32 @@ describe('SocketTransport with untrusted connections', () => {
   flippedBitMessage[flippedBitMessage.length - 2] = (flippedBitMessage.at(-2) ?? 0) ^ 1;
   const badChecksumMessage = encodeBatch([createNumberedEnvelope(8)]).slice();
   badChecksumMessage[7] = (badChecksumMessage[7] ?? 0) ^ 1;
+  // A new call needs a new stream. Header fields on stream 1 would be the trailers of the first call.
+  const secondCall = encodeOpeningFrames(createCallHeaders(`${PROTOCOL_VERSION} 3 5 0.9.0`), 3);
+  // This handshake is valid except for its size.
+  const oversizedHandshake = encodeOpeningFrames({
+    ...createCallHeaders(`${PROTOCOL_VERSION} 2 5 0.9.0`),
+    padding: '9'.repeat(70_000),
+  });
 
   // The last column lists the numbers of the envelopes that are accepted before the connection closes. A hello counts as -1.
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
-    ['a call to another method', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
+    [
+      'a call to another method',
+      [encodeCall(`${PROTOCOL_VERSION} 2 5 0.9.0`, '/etcdserverpb.KV/Put'), VALID_MESSAGE],
+      [],
+    ],
     ['data without a call', [PREFACE, buildSettings(), VALID_MESSAGE], []],
-    ['a second call', [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE], [7]],
-    ['another version', [encodeHandshake(2, 5, 1)], []],
+    ['a second call', [HANDSHAKE, VALID_MESSAGE, secondCall, VALID_MESSAGE], [7]],
+    ['another version', [encodeHandshake(2, 5, PROTOCOL_VERSION - 1), VALID_MESSAGE], []],
     ['the id of this node', [encodeHandshake(1), VALID_MESSAGE], []],
     ['an id that is not a number', [encodeHandshake('2x'), VALID_MESSAGE], []],
     ['an id in hexadecimal', [encodeHandshake('0x2'), VALID_MESSAGE], []],
-    ['no id', [encodeCall('4 '), VALID_MESSAGE], []],
-    ['a handshake without a run id', [encodeCall('4 2'), VALID_MESSAGE], []],
+    ['no id', [encodeHandshake(''), VALID_MESSAGE], []],
+    ['a handshake without a run id', [encodeCall(`${PROTOCOL_VERSION} 2 0.9.0`), VALID_MESSAGE], []],
     ['id 0', [encodeHandshake(0), VALID_MESSAGE], []],
-    ['an oversized handshake', [encodeCall('9'.repeat(70_000)), VALID_MESSAGE], []],
+    ['an oversized handshake', [PREFACE, oversizedHandshake, VALID_MESSAGE], []],
     ['a flipped bit', [HANDSHAKE, VALID_MESSAGE, flippedBitMessage, VALID_MESSAGE], [7]],
     ['a wrong checksum', [HANDSHAKE, buildFrame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE], []],
     ['a huge length', [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(0xffff_ffff), VALID_MESSAGE], [7]],
@@ -147,7 +168,8 @@ describe('SocketTransport with untrusted connections', () => {
       [7],
     ],
   ])('closes the connection on %s, and accepts nothing after it', async (_name, parts, acceptedNumbers) => {
-    const { node, port } = await startLoneNode();
+    // The timeouts are longer than the test, because they would close the connection whatever was sent on it.
+    const { node, port } = await startLoneNode({ handshakeMs: 600_000, pingMs: 600_000 });
     const socket = await openSocket(port);
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
@@ -197,7 +219,7 @@ describe('SocketTransport with untrusted connections', () => {
     node.transport.send(7, [createNumberedEnvelope(5)]);
     await eventually(() => expect(caller.received).toHaveLength(2));
     const nodeHandshake = {
-      protocol: 6,
+      protocol: PROTOCOL_VERSION,
       id: 1,
       runId: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
@@ -468,11 +490,11 @@ describe('SocketTransport', () => {
 
   test('sends its version to an incompatible caller before it disconnects', async () => {
     const { node, port } = await startLoneNode();
-    const caller = await connectAsNode(port, 2, 5, 7);
+    const caller = await connectAsNode(port, 2, 5, PROTOCOL_VERSION + 1);
     const closed = once(caller.call.socket, 'close');
     caller.call.send([createNumberedEnvelope(7)]);
     await closed;
-    expect(caller.received).toEqual([expect.objectContaining({ protocol: 6, id: 1 })]);
+    expect(caller.received).toEqual([expect.objectContaining({ protocol: PROTOCOL_VERSION, id: 1 })]);
     expect(node.connectedPeers).toEqual([]);
   });
 
