@@ -11,7 +11,7 @@ import {
   createPutReply,
 } from '../../support/requests.ts';
 import { describe, expect, test } from 'vitest';
-import { assert, unreachable } from '../../../src/lib/assert.ts';
+import { assert, at, unreachable } from '../../../src/lib/assert.ts';
 import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
@@ -193,14 +193,20 @@ function createFaultyRun(respondWrongly: (harness: Harness, pendingRequest: Pend
 }
 
 describe('Workload', () => {
-  test('runs one operation per client at a time, with all keys and all kinds of operations', () => {
+  test('runs one operation per client at a time', () => {
+    const harness = new Harness({ clientCount: 4, thinkMsMax: 10, clientTimeoutMs: 60_000 });
+    for (let responseCount = 0; responseCount < 100; responseCount++) {
+      // Every client has enough time to begin further operations, but none times out.
+      harness.run(50, () => undefined);
+      expect(harness.sentRequests).toHaveLength(4 + responseCount);
+      const { request, done } = at(harness.sentRequests, responseCount);
+      done(harness.store.respond(request));
+    }
+  });
+
+  test('uses all keys and all kinds of operations', () => {
     const harness = new Harness();
-    let pendingCountMax = 0;
-    harness.run(5000, (pendingRequest) => {
-      pendingCountMax = Math.max(pendingCountMax, harness.pendingRequests.length + 1);
-      return harness.store.respond(pendingRequest.request);
-    });
-    expect(pendingCountMax).toBeLessThanOrEqual(4);
+    harness.run(5000, ({ request }) => harness.store.respond(request));
     const kinds = new Set(harness.sentRequests.map(({ request }) => getKind(request)));
     // The kind 'write' stands for the requests that open a session.
     expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'get', 'page', 'put', 'write']);
