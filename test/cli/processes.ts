@@ -27,7 +27,6 @@ export class CliProcess {
   readonly #errChunks: Buffer[] = [];
   #hasExited = false;
   #isExitUnexpected = true;
-  #hasTimedOut = false;
   #wakeWaiter: () => void = () => {};
 
   /**
@@ -88,19 +87,16 @@ export class CliProcess {
 
   /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `timeoutMs`. */
   async waitForOutput(pattern: RegExp, timeoutMs: number = 40_000): Promise<RegExpExecArray> {
+    let hasTimedOut = false;
     const timer = setTimeout(() => {
-      this.#hasTimedOut = true;
+      hasTimedOut = true;
       this.#wakeWaiter();
     }, timeoutMs);
     try {
       for (;;) {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
-        const failure = this.#hasExited
-          ? 'The process exited'
-          : this.#hasTimedOut
-            ? `${timeoutMs} ms passed`
-            : undefined;
+        const failure = this.#hasExited ? 'The process exited' : hasTimedOut ? `${timeoutMs} ms passed` : undefined;
         if (failure !== undefined)
           throw new Error(`${failure} without printing ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
         await new Promise<void>((resolve) => {
