@@ -11,7 +11,6 @@ import { makeEntry } from '../../src/raft/entry.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import { RULES } from '../../src/raft/rules.ts';
 import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../src/storage/lsm/file-names.ts';
 import { readManifest } from '../../src/storage/lsm/manifest.ts';
@@ -371,10 +370,30 @@ describe('a node that sets its damaged data aside', () => {
     const fs = createDamagedDisk();
     const solo = new SoloNode({ fs, seed: 2 }).completeHandshakes();
     expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
-    // The node has acknowledged entry 5, so it must abstain while its log ends at index 4.
-    expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
+    expect(solo.node.status().problems).toContainEqual(expect.stringContaining('it has lost entries up to 5 '));
     const sent = solo.runTurns(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
+    solo.node.stop();
+  });
+
+  test('abstains until its log has an entry of the term in which it lost its data', () => {
+    const solo = new SoloNode({ fs: createDamagedDisk(), seed: 2 }).completeHandshakes();
+    solo.deliver(3, createSnapshotPart(4, { index: 3, term: 2 }));
+    solo.runTurns();
+    // The node has acknowledged entry 5, so it must abstain while its log ends at index 4. It still abstains at index 5, because
+    // it records the loss with its own term (4), not with the term of its last entry (3).
+    for (const [last, isAbstaining] of [
+      [{ index: 4, term: 3 }, true],
+      [{ index: 5, term: 3 }, true],
+      [{ index: 9, term: 3 }, true],
+      [{ index: 10, term: 4 }, false],
+    ] as const) {
+      const prev = solo.node.status().raft.last;
+      const entries = createPutEntries(last.term, prev.index + 1, last.index);
+      solo.deliverRaft(3, { kind: 'append', term: 4, round: 1, commit: 0, prev, entries });
+      solo.runTurns();
+      expect(solo.node.observe()).toMatchObject({ isAbstaining, raft: { last } });
+    }
     solo.node.stop();
   });
 
