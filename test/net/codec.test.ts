@@ -470,7 +470,7 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   // and 6 `heartbeat`. In `forward` and `forwarded`, the third number is the tag of the request or reply: 1 is `write`, and 8
   // `error`. The last column is the reason for the rejection. The next test has valid versions of these frames.
   it.each<[string, readonly RawField[], string]>([
-    ['no fields', [], 'cut short'],
+    ['no fields', [], '1 items are too many'],
     ['an unknown envelope', [99, 1, 2, 3], 'kind is 0x63'],
     ['an unknown message', [1, 99, 0, 1, 2, 5], 'kind is 0x63'],
     ['a missing field', [1, 6, 0, 1, 2, 5, 9], 'an unterminated number'],
@@ -518,22 +518,32 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
 
   // A frame is its tag, the number of envelopes in four bytes, and the envelopes, each preceded by its shard number. The bytes 8,
   // 5, 3, 3 are a valid `snapshotEnd` envelope.
-  it.each<[string, readonly number[]]>([
-    ['an empty frame', []],
-    ['a frame that ends after its tag', [ENVELOPES_TAG]],
-    ['another version', [0x31, 0, 0, 0, 0]],
-    ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0]],
-    ['a frame that announces four billion envelopes', [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff]],
-    ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
-    ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
+  it.each<[string, readonly number[], string]>([
+    ['an empty frame', [], 'an unterminated number'],
+    ['a frame that ends after its tag', [ENVELOPES_TAG], 'cut short'],
+    ['another version', [0x31, 0, 0, 0, 0], '49 is out of range'],
+    ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0], 'bytes after its end'],
+    [
+      'a frame that announces four billion envelopes',
+      [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff],
+      '4294967295 items are too many',
+    ],
+    ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3], '1 is out of range'],
+    ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3], 'shortest form'],
     [
       'a varint with too many continuation bytes',
       [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
+      'an unterminated number',
     ],
-    ['an unsafe integer', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
-  ])('rejects %s', (_, raw) => {
+    [
+      'an unsafe integer',
+      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3],
+      '9007199254740992 is out of range',
+    ],
+  ])('rejects %s', (_, raw, reason) => {
     expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
+    expect(() => ENVELOPES_CODEC.decode(Uint8Array.from(raw))).toThrow(reason);
   });
 
   it('rejects input that is not a byte array', () => {

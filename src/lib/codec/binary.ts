@@ -196,7 +196,8 @@ function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): AnyBinary
     byKind[kind] = { code, record };
   }
   return {
-    bytesMin: 1 + Math.min(...byCode.map(({ bytesMin }) => bytesMin)),
+    // `byCode` has holes at unused codes, which would make the minimum NaN.
+    bytesMin: 1 + Math.min(...Object.values(byKind).map(({ record }) => record.bytesMin)),
     write(writer, value: { readonly kind: string }) {
       const { code, record } = defined(byKind[value.kind], 'variant');
       writer.byte(code);
