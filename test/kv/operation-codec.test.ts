@@ -175,7 +175,7 @@ describe('the codecs of operations, queries and results', () => {
     const unsafeBytes = OPERATION.encode({ kind: 'compact', revision: max });
     expect(() => OPERATION.decode(unsafeBytes.fill(0xff, 1, 8).fill(0x7f, 8))).toThrow('safe range');
     expect(() => OPERATION.encode({ kind: 'compact', revision: 2 ** 53 })).toThrow('safe range');
-    expect(() => OPERATION.encode({ kind: 'leaseGrant', id: 0n, ttlSeconds: 1 })).toThrow('has an id');
+    expect(() => OPERATION.encode({ kind: 'leaseGrant', id: 0n, ttlSeconds: 1 })).toThrow('a lease id must not be 0');
     expect(() => OPERATION.encode({ ...PUT, key: 'Ā' })).toThrow('latin-1');
     expect(() => OPERATION.encode({ ...PUT, lease: 2n ** 63n })).toThrow('64 bits');
   });
