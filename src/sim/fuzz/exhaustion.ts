@@ -80,6 +80,7 @@ function checkExhaustion(
     monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
   }
   monitor.run(RESPONSE_TIMEOUTS_MAX * plan.electionMs, false);
+  monitor.checkAllResponded();
 }
 
 /** Sends requests, and checks that every node keeps running and that the leader does not change. */
@@ -130,6 +131,12 @@ class ExhaustionMonitor {
       this.#check(scheduler.nowMs);
       return false;
     });
+  }
+
+  /** Checks that no request is still pending. Unlike the time limit in `run()`, this also applies if the leader may change. */
+  checkAllResponded(): void {
+    for (const { description } of this.#pendingRequests.values())
+      fail(INVARIANT, `a ${description} never got a response`);
   }
 
   /**
