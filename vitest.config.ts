@@ -23,8 +23,8 @@ const compiledSourcesPlugin = {
 } as const;
 
 /**
- * Whether a test file is small but slow. Such files run simulations, check against models, rerun other tests or replay
- * recordings.
+ * Whether a test file is slow despite its small size. Such files run simulations, compare the code with a reference model, rerun
+ * other tests or replay recordings.
  */
 function isSlow(file: TestSpecification): boolean {
   return /\/test\/(?:sim\/(?:fuzz|engine)\/|random|server\/etcd\/etcdctl|client\/sharding\/|demo\/lessons\/(?:levels|random-games))/.test(
@@ -42,8 +42,8 @@ class SlowFirstSequencer extends BaseSequencer {
 }
 
 /**
- * Lists the `.test.ts` files that mix long tests with quick ones. Files that random.long.test.ts already reruns in full are left
- * out.
+ * Lists the `.test.ts` files that contain both long and quick tests. It leaves out the files that random.long.test.ts imports,
+ * because their tests would otherwise run twice.
  */
 function listFilesWithLongTests(): string[] {
   const rerunSource = readFileSync(`${ROOT}test/random.long.test.ts`, 'utf8');
@@ -80,7 +80,7 @@ export default defineConfig(({ mode }) => ({
       // React's development build is several times slower, and users never get it.
       NODE_ENV: 'production',
     },
-    // Random runs and simulations create much short-lived garbage.
+    // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
     execArgv: ['--max-semi-space-size=32'],
     sequence: { sequencer: SlowFirstSequencer },
     // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy.

@@ -1,4 +1,4 @@
-/** The entry point of a thread that merges tables. All logic is in src/storage/lsm/compaction.ts. */
+/** The entry point of a thread that compacts LSM tables. All logic is in src/storage/lsm/compaction.ts. */
 import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
 import { SharedHardware } from '../src/cluster/hardware.ts';
 import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
