@@ -22,7 +22,7 @@ export function parseClientPort(args: Args): number {
 
 export const CONNECTIONS_OPTION: Options = {
   '--connections-per-address N':
-    'Limit of connections to a node from one remote address; raise it behind a proxy (default 256)',
+    'Maximum number of connections to a node from one remote address; raise it if clients connect through a proxy (default 256)',
 };
 
 export function parseConnectionLimit(args: Args): { readonly connectionsPerAddress?: number } {
@@ -31,7 +31,9 @@ export function parseConnectionLimit(args: Args): { readonly connectionsPerAddre
   });
 }
 
-/** The option that opens a port without TLS for health checks and metrics. It has the same name in etcd. */
+/**
+ * The option that opens a port without TLS for probes, that is, health checks and metrics requests. It has the same name in etcd.
+ */
 export const PROBES_OPTION: Options = {
   '--listen-metrics-urls URL':
     'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
@@ -95,17 +97,17 @@ export function isLoopback(host: string): boolean {
 }
 
 /**
- * Throws a {@link UsageError} if one of `hosts` is reachable from other machines, unless `isAllowed` is set.
+ * Throws a {@link UsageError} if one of `hosts` is reachable from other machines, unless `allowsPublicHosts` is set.
  *
  * @param hint tells the user how to resolve the error
  */
 export function checkListenHosts(
   hosts: readonly string[],
-  isAllowed: boolean,
+  allowsPublicHosts: boolean,
   hint = 'Add --insecure-listen if the network is private',
 ): void {
   const publicHost = hosts.find((host) => !isLoopback(host));
-  if (publicHost === undefined || isAllowed) return;
+  if (publicHost === undefined || allowsPublicHosts) return;
   throw new UsageError(
     `Refused to listen on ${publicHost}: everyone who can reach it could read and change all data`,
     hint,
@@ -143,7 +145,8 @@ export function assignIds(
   const listedPeers = checkDistinct(peers.map(parsePeer));
   const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== normalizedOwnAddr);
   if (otherPeers.length > 0 && isWildcardHost(ownAddress.host)) {
-    // The set of all addresses identifies the cluster, and the peers know this node by another address, so they would reject it.
+    // The peers would reject this node: the set of all addresses identifies the cluster, and their sets have a real address in
+    // place of the wildcard.
     throw new UsageError(
       `Address ${normalizedOwnAddr} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
@@ -153,7 +156,7 @@ export function assignIds(
   if (explicitIdCount > 0) {
     const listedId = listedPeers.find((peer) => formatAddress(peer.address) === normalizedOwnAddr)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
-      throw new UsageError(`Option --id is ${ownId}, but the peers give ${normalizedOwnAddr} id ${listedId}`);
+      throw new UsageError(`Option --id is ${ownId}, but --peers lists ${normalizedOwnAddr} with id ${listedId}`);
     }
     return useExplicitIds(normalizedOwnAddr, otherPeers, ownId ?? listedId);
   }
@@ -229,7 +232,7 @@ function useExplicitIds(
   otherPeers: readonly ParsedPeer[],
   ownId: number | undefined,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
-  if (ownId === undefined) throw new UsageError('Peers with ids need --id for this node too');
+  if (ownId === undefined) throw new UsageError('Option --id is required if the peers have ids');
   const usedIds = new Set([ownId]);
   const peers = otherPeers.map((peer) => {
     const addr = formatAddress(peer.address);

@@ -28,7 +28,7 @@ function parseOptionSpecs(options: Options): readonly OptionSpec[] {
   });
 }
 
-export interface Syntax {
+export interface CommandSyntax {
   readonly name: string;
   /** The names of the arguments. Optional arguments come last and are in brackets, as in `['KEY', '[VALUE]']`. */
   readonly positionals: readonly string[];
@@ -115,7 +115,7 @@ export function hasHelpFlag(argv: readonly string[]): boolean {
 }
 
 /** Parses the words after a command's name. Throws a {@link UsageError} unless they match its syntax. */
-export function readArgs(syntax: Syntax, argv: readonly string[]): Args {
+export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
   const specs = parseOptionSpecs(syntax.options);
   const config = Object.fromEntries(
     specs.map(({ name, short, placeholder }) => {
@@ -176,7 +176,7 @@ function readOptionValue(spec: OptionSpec, token: OptionToken): string {
   );
 }
 
-function createUnknownOptionError(syntax: Syntax, rawName: string): UsageError {
+function createUnknownOptionError(syntax: CommandSyntax, rawName: string): UsageError {
   const names = parseOptionSpecs(syntax.options).map(({ name }) => name);
   const word = rawName.replace(/^--/, '');
   const suggestion = rawName.startsWith('--')
@@ -192,7 +192,7 @@ function createUnknownOptionError(syntax: Syntax, rawName: string): UsageError {
   );
 }
 
-function checkPositionalCount(syntax: Syntax, positionals: readonly string[]): void {
+function checkPositionalCount(syntax: CommandSyntax, positionals: readonly string[]): void {
   const missingName = syntax.positionals[positionals.length];
   if (missingName !== undefined && !missingName.startsWith('[')) {
     throw new UsageError(`Command "${syntax.name}" needs ${missingName}`, `Usage: ${formatUsage(syntax)}`);
@@ -203,6 +203,6 @@ function checkPositionalCount(syntax: Syntax, positionals: readonly string[]): v
 }
 
 /** Formats a line such as `oxide-kv get KEY [options]`. */
-export function formatUsage(syntax: Syntax): string {
+export function formatUsage(syntax: CommandSyntax): string {
   return ['oxide-kv', syntax.name, ...syntax.positionals, '[options]'].join(' ');
 }

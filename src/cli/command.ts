@@ -1,5 +1,5 @@
 /** Defines the interface of a command, its context, and the options that several commands share. */
-import type { Args, Options, Syntax } from './args.ts';
+import type { Args, Options, CommandSyntax } from './args.ts';
 import { CLIENT_TLS_OPTIONS } from './certificates.ts';
 import { EXIT } from './failure.ts';
 import type { CliOutput } from './output.ts';
@@ -20,12 +20,12 @@ export interface StopSignal {
   /** Resolves at the first signal. A second signal ends the process at once with exit code 130. */
   readonly stopped: Promise<void>;
   readonly isStopped: boolean;
-  /** Restores the default handling of the signals. */
+  /** Removes the signal handlers, which restores the default behavior. */
   release(): void;
 }
 
 /** A subcommand of `oxide-kv`. The table in main.ts lists them all. */
-export interface CliCommand extends Syntax {
+export interface CliCommand extends CommandSyntax {
   readonly description: readonly string[];
   /** Maps each example command line to a short explanation. */
   readonly examples: Readonly<Record<string, string>>;
@@ -43,11 +43,11 @@ export const CLIENT_OPTIONS: Options = {
   '--json': 'Print JSON, errors included',
 };
 
-export const KEY_OPTION: Options = { '--base64-key': 'Keys are base64, as arguments and in the output' };
+export const BASE64_KEY_OPTION: Options = { '--base64-key': 'Keys are base64, as arguments and in the output' };
 
-export const DATA_OPTIONS: Options = {
+export const BASE64_OPTIONS: Options = {
   '--base64': 'Values are base64, as arguments and in the output',
-  ...KEY_OPTION,
+  ...BASE64_KEY_OPTION,
 };
 
 /** Prints `message`, or `json` if `--json` is given, and returns the exit code for success. */

@@ -27,10 +27,11 @@ export async function runAndExit(run: Program): Promise<void> {
 function createProcessContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
   const ttyDescriptors = [0, 1, 2].filter((descriptor) => isatty(descriptor));
-  // Without a listener, SIGHUP would end Node.js.
+  // Under `nohup`, SIGHUP must be ignored. That takes an empty listener, because the signal would otherwise end Node.js.
   if (isStartedByNohup(ttyDescriptors)) process.on('SIGHUP', () => undefined);
   else signals.push('SIGHUP');
-  // On exit, Node.js resets every open terminal, and aborts if one has disappeared. Such terminals are therefore closed first.
+  // On exit, Node.js restores the settings of each terminal, and aborts if one has been disconnected. The descriptors of
+  // disconnected terminals are therefore closed first.
   process.once('exit', () => {
     for (const terminal of ttyDescriptors) if (!isatty(terminal)) closeSync(terminal);
   });

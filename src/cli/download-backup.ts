@@ -16,8 +16,8 @@ import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
 
 /**
- * A node without a leader would send its own state, which may be stale. This linearizable read is sent first, to make sure that
- * the node is up to date.
+ * This linearizable read is sent before the download, to make sure that the node is up to date. Otherwise a node without a leader
+ * would send a backup of its own state, which may be stale.
  */
 const CATCH_UP_READ: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
@@ -25,7 +25,7 @@ const CATCH_UP_READ: Call<undefined> = {
     createProtobufCodec(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
   decodeResponse: () => undefined,
 };
-const PART_CODEC = createProtobufCodec(SnapshotResponse);
+const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
 
 export interface DownloadedPart {
   readonly bytes: Uint8Array;
@@ -111,7 +111,7 @@ class BackupConnection {
     const hash = createHash('sha256');
     let lastBlob: Uint8Array = new Uint8Array();
     for await (const message of this.#receive(this.#calls)) {
-      const { blob, remaining_bytes: remainingBytes } = PART_CODEC.decode(message);
+      const { blob, remaining_bytes: remainingBytes } = SNAPSHOT_RESPONSE_CODEC.decode(message);
       hash.update(lastBlob);
       lastBlob = blob;
       yield { bytes: blob, remainingBytes: Number(remainingBytes) };

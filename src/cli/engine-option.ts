@@ -9,7 +9,7 @@ const CLUSTER_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const ENGINE_OPTION: Options = {
   '--engine ENGINE':
-    'memory (data in memory, readable snapshots) or lsm (a log-structured merge tree on disk); must be the same on all nodes (default: the engine of the existing data, otherwise memory)',
+    'memory (data in memory, with human-readable snapshots on disk) or lsm (a log-structured merge tree on disk); must be the same on all nodes (default: the engine of the existing data, otherwise memory)',
 };
 
 export const HISTORY_OPTION: Options = {

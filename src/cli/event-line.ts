@@ -25,7 +25,7 @@ function formatEventLine(event: ClusterEvent, startedMs: number): string {
   return `${new Date(startedMs + event.atMs).toISOString()} ${nodePrefix}${formatEvent(event)}`;
 }
 
-export const JSON_OPTIONS: Options = {
+export const JSON_EVENT_OPTIONS: Options = {
   '--json': 'Print one JSON line when ready; events go to standard error',
   '--events': 'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
 };

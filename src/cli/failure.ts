@@ -1,7 +1,7 @@
 /** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
 import { type ErrorCode, CorruptionError, getErrorMessage, OxideError, StorageError } from '../lib/errors.ts';
 
-/** The codes from 64 to 75 come from BSD's sysexits.h. */
+/** The exit codes. Those from 64 to 75 come from BSD's sysexits.h. */
 export const EXIT = {
   ok: 0,
   /** A key was not found, a request was rejected, a check found a violation, or a server could not start. */

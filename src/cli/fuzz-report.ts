@@ -11,7 +11,7 @@ export function formatProgress(totals: Totals, seedCount: number, elapsedMs: num
   const filledCells = Math.round(fraction * 24);
   const remainingSeconds = Math.round((elapsedMs / 1000) * (1 / Math.max(fraction, 1e-9) - 1));
   const bar = '█'.repeat(filledCells).padEnd(24, '░');
-  const failuresText = totals.failures.length === 0 ? '' : `, ${totals.failures.length} found`;
+  const failuresText = totals.failures.length === 0 ? '' : `, ${totals.failures.length} failed`;
   return `${bar} ${totals.seeds} of ${seedCount} seeds, ${remainingSeconds} s left${failuresText}`;
 }
 
@@ -26,14 +26,14 @@ export function describeTotals(
   const speedup = Math.round(totals.simulatedMs / 1000 / seconds / threadCount);
   const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
   const lines = [
-    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speedup} × real time on each of ${threadCount} threads`,
+    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} simulated hours, ${speedup} × real time on each of ${threadCount} threads`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
     `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
     `  run twice   ${totals.doubled} seeds, compared event by event`,
-    `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %)`,
+    `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
   ];
   if (totals.failures.length === 0) lines.push('  every invariant held');
   else
@@ -52,9 +52,9 @@ export function describeFailure(
   shrinkResult: ShrinkResult | undefined,
   fuzzRun: {
     readonly profile: ProfileName;
-    /** The name of the mutant that the run uses (`--broken`), if any. */
+    /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
     readonly broken: string | undefined;
-    /** The numbers of the faults that the run leaves out (`--omit`). */
+    /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
     readonly omit: ReadonlySet<number>;
   },
 ): readonly string[] {

@@ -19,7 +19,7 @@ export function formatProgramHelp(
   commands: readonly (readonly [name: string, summary: string, ...unknown[]])[],
 ): string {
   const lines = [
-    `Oxide-KV ${version}: a distributed key-value store on Raft whose nodes are real threads`,
+    `Oxide-KV ${version}: a distributed key-value store based on Raft, with one thread for each node`,
     '',
     'Usage: oxide-kv COMMAND [options]',
     '',

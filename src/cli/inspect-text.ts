@@ -1,4 +1,4 @@
-/** Prints the report of cli/offline/inspect.ts about a data directory, as text or JSON. */
+/** Formats the report that cli/offline/inspect.ts produces for a data directory, as text or JSON. */
 import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
 import { encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
@@ -96,7 +96,7 @@ function formatSnapshot({ name, bytes, format, index, term, versions }: Snapshot
 
 function formatTree(tree: TreeReport | undefined): readonly string[] {
   if (tree === undefined) return [];
-  const compactionText = tree.horizon === 0 ? '' : `, history before ${tree.horizon} may be gone`;
+  const compactionText = tree.horizon === 0 ? '' : `, history before revision ${tree.horizon} may be compacted`;
   const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${compactionText}`];
   if (tree.checkpoint !== undefined) {
     const { name, index, term, bytes } = tree.checkpoint;

@@ -28,9 +28,11 @@ const SYMLINKS_MAX = 40;
 const RETRY_MS_MAX = 32;
 const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1', '/proc/self/fd/1']);
 
-/** The caller must end the output with {@link commit} or {@link abort}. */
+/** An output that is open for writing. The caller must finish it with {@link commit} or {@link abort}. */
 export interface OutputFile {
-  /** The stream for messages, which must not mix with the data. */
+  /**
+   * The stream for messages to the user. It is standard error if the data goes to standard output, so that the two do not mix.
+   */
   readonly messageOutput: CliOutput;
   /** Resolves when the output can accept more data. */
   write(chunk: string | Uint8Array): Promise<void>;
@@ -45,7 +47,7 @@ export interface OutputFile {
  * `signal` fires, writes stop waiting for the reader of a pipe. Throws a {@link CommandError} if a system call fails.
  */
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
-  if (path === '') throw new UsageError('FILE is empty');
+  if (path === '') throw new UsageError('The file name is empty');
   if (STDOUT_PATHS.has(path)) return openStandardOutput(context);
   const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
   // A path below /dev or /proc may lead to a regular file that is already open, so that file must not be replaced. For example,

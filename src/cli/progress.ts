@@ -1,4 +1,6 @@
-/** Shows the progress of a long task in one line on standard error, which is overwritten and finally removed. */
+/**
+ * Shows the progress of a long task on standard error, in a single line that is overwritten at each update and erased at the end.
+ */
 import type { Args } from './args.ts';
 import type { Context } from './command.ts';
 import { formatBytes } from '../lib/units.ts';

@@ -12,7 +12,7 @@ import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
 /**
- * The highest event level that the text output shows. It includes elections, commits and log truncations. Rejections and
+ * The most verbose event level that the text output shows. It includes elections, commits and log truncations. Rejections and
  * pre-votes appear only in the JSON output.
  */
 const PRINTED_LEVEL_MAX: EventLevel = 2;

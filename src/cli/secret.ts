@@ -6,11 +6,11 @@ import type { Args, Options } from './args.ts';
 import { readAll } from './context.ts';
 import { UsageError } from './failure.ts';
 
-/** A file longer than this is certainly not a secret, but a wrong path. */
+/** A longer file cannot be a secret, so the user must have given the wrong path. */
 const SECRET_BYTES_MAX = 65_536;
 
 export const SECRET_OPTION: Options = {
-  '--secret FILE': `A file of at least ${SECRET_BYTES_MIN} random bytes, the same on all nodes. They use it to encrypt their traffic, and reject peers without it`,
+  '--secret FILE': `A file of at least ${SECRET_BYTES_MIN} random bytes, the same on all nodes. They use it to encrypt their traffic, and reject peers that do not have it`,
 };
 
 /** Reads the file named by {@link SECRET_OPTION}. Returns undefined if the option is absent. */

@@ -8,7 +8,7 @@ import { EXIT, awaitStart } from './failure.ts';
 import { openBrowser } from './open-browser.ts';
 import { watchForStop } from './show-cluster.ts';
 
-export const SERVER_OPTIONS: Options = {
+export const PAGE_SERVER_OPTIONS: Options = {
   '--host HOST': 'Address to listen on (default 127.0.0.1; use 0.0.0.0 to let other machines connect)',
   '--port PORT': 'Port to listen on (default 9080, or the next free one)',
   '--name NAME': 'Another host name that browsers may use, such as that of a proxy',
@@ -38,10 +38,11 @@ export async function servePage(args: Args, context: Context, fragment?: string)
       out.json({ link, teacherLink });
     } else {
       if (out.isTty && !isLoopback(host)) out.write(drawQrCode(address));
-      out.line(`${isForClassroom ? 'Learners open' : 'Open'} ${link}`);
-      for (const other of otherAddresses) out.line(`On another network of this machine: ${other}`);
+      out.line(`${isForClassroom ? 'Students open' : 'Open'} ${link}`);
+      for (const other of otherAddresses) out.line(`Address on another network interface: ${other}`);
       if (isForClassroom) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
-      if (name !== undefined) out.line(`Through ${name}, append ${teacherFragment} to the page's address.`);
+      if (name !== undefined)
+        out.line(`To open the teacher's view through ${name}, append ${teacherFragment} to the page's address.`);
       out.line('Press Ctrl-C to stop the server.');
       if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : link, context.env);
     }

@@ -17,14 +17,14 @@ import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } f
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const DEFAULT_NODE_COUNT = 3;
-const HAD_USERS_WARNING =
+const ETCD_AUTH_WARNING =
   'Warning: the backup is from an etcd with authentication, but this store has no users or roles. To require client certificates, use --client-ca';
 const NO_CHECKSUM_WARNING =
   'Warning: the file has no checksum, so damage to its values cannot be detected. The database of an etcd that was killed may also lack its last writes';
 const DISK_FULL_HINT =
   '`oxide-kv export` needs less space, since it writes no history, and its output can be compressed';
 /** The restore yields to the event loop at this interval, so that signals are handled. */
-const SLICE_MS = 50;
+const YIELD_INTERVAL_MS = 50;
 /** The tolerated difference between the clocks of two machines. */
 const CLOCK_SKEW_MS_MAX = 3_600_000;
 
@@ -99,7 +99,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     progress.show(formatProgressBar(doneBytes, restorer.totalBytes * (nodes + 1), file));
   };
   try {
-    const summary = await runInSlices(restorer.verify(), signal, showProgress);
+    const summary = await runInterruptibly(restorer.verify(), signal, showProgress);
     const identity = ClusterIdentity.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
     const epochMs = Date.now();
     for (const nodeId of identity.initialMembers) {
@@ -112,7 +112,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
         epochMs,
         newIncarnation: () => crypto.randomUUID(),
       });
-      await runInSlices(work, signal, showProgress);
+      await runInterruptibly(work, signal, showProgress);
     }
     // The check is repeated because a store may have been started there in the meantime.
     if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
@@ -122,7 +122,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     const { cluster } = identity;
     if (args.has('json')) context.out.json({ ok: true, data: directory, cluster, nodes, engine, ...summary });
     else printRestoreSummary(context, { directory, cluster, nodes, engine, ...summary });
-    if (summary.hadUsers) context.err.line(HAD_USERS_WARNING);
+    if (summary.hadUsers) context.err.line(ETCD_AUTH_WARNING);
     if (summary.lacksChecksum) context.err.line(NO_CHECKSUM_WARNING);
     return EXIT.ok;
   } catch (error) {
@@ -176,20 +176,22 @@ function quoteForShell(text: string): string {
   return /^[\w./:@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
-/** Runs the work in slices, so that signals are handled in between. Throws if the command is stopped. */
-async function runInSlices<T>(
+/**
+ * Runs `work` to its end, and yields to the event loop regularly so that signals are handled. Throws if the command is stopped.
+ */
+async function runInterruptibly<T>(
   work: Generator<ReadProgress, T>,
   signal: StopSignal,
   onStep: (step: ReadProgress) => void,
 ): Promise<T> {
-  let sliceStartMs = performance.now();
+  let lastYieldMs = performance.now();
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
     onStep(step.value);
-    if (performance.now() - sliceStartMs > SLICE_MS) {
+    if (performance.now() - lastYieldMs > YIELD_INTERVAL_MS) {
       await new Promise<void>((resume) => void setImmediate(resume));
-      sliceStartMs = performance.now();
+      lastYieldMs = performance.now();
     }
     // Throwing into the generator lets it close its files.
     if (signal.isStopped) work.throw(new Error('The restore was interrupted'));

@@ -14,14 +14,14 @@ import { startWaitReporter } from './waiting.ts';
 /** The default endpoint is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 
-/** The timeout of the readiness check that finds out why a command waits. */
+/** The timeout of the readiness check that is sent to find out why a command is still waiting. */
 const READINESS_TIMEOUT_MS = 900;
 
 /**
  * The exit codes for requests that the store did not serve. They differ from `EXIT.failed`, so that scripts can distinguish these
  * errors from "not found".
  */
-const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
+const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
   ['overloaded', EXIT.unavailable],
   ['paused', EXIT.unavailable],
@@ -95,7 +95,7 @@ export async function withStore<T>(
     });
     return await use(client);
   } catch (error) {
-    const exitCode = error instanceof OxideError ? NO_RESPONSE_EXIT_CODES.get(error.code) : undefined;
+    const exitCode = error instanceof OxideError ? NOT_SERVED_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
     // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which shows the
     // cause.
@@ -137,7 +137,8 @@ export async function listUnreadyEndpoints(
 /** Adds a hint to the error of a failed connection. Returns undefined for all other errors. */
 export function convertConnectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
-  // If another server listens there, or TLS is required, starting a store would not help.
+  // The hint is added only if no connection could be made. If a different server listens on the port, or TLS is required,
+  // starting a store would not help.
   const hint = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
   return new CommandError('unavailable', `${error.message}${hint}`, {
     cause: error,
@@ -170,7 +171,7 @@ function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluste
   return client;
 }
 
-/** Imports the client on demand, so that the help and usage errors are fast. */
+/** Connects to the clusters. The client module is imported on demand, so that the help and usage errors appear quickly. */
 async function openClient(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,

@@ -1,6 +1,6 @@
 /**
- * Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` both use this module, and differ only in their
- * flags and their output.
+ * Runs the test server, a simulated cluster that replaces etcd in the tests of other programs. `serve --test` and `oxide-etcd`
+ * both use this module, and differ only in their flags and their output.
  */
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
@@ -12,7 +12,7 @@ import { EXIT, UsageError, awaitStart } from './failure.ts';
 /** The setting is also available as an environment variable, because test frameworks often do not let the user add flags. */
 export const TIME_OPTION: Options = {
   '--time running|stopped':
-    'Whether the time of the test server runs from the start, or waits for a command (default $OXIDE_TIME or running)',
+    'Whether the virtual clock of the test server runs from the start, or advances only on command (default $OXIDE_TIME or running)',
 };
 
 export function isTimeStopped(args: Args, env: Context['env']): boolean {

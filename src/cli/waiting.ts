@@ -1,7 +1,7 @@
 /** Reports on standard error why a command is waiting, if the wait takes longer than a second. */
 import type { Context } from './command.ts';
 
-/** The first and the longest interval between two checks. Each interval is twice as long as the one before. */
+/** The interval between two checks starts at `POLL_MS_MIN`, and doubles after each check, up to `POLL_MS_MAX`. */
 const POLL_MS_MIN = 1000;
 const POLL_MS_MAX = 8000;
 

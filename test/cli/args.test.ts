@@ -1,10 +1,10 @@
 /** Tests the parser for command lines. */
 import { describe, expect, test } from 'vitest';
-import type { Syntax } from '../../src/cli/args.ts';
+import type { CommandSyntax } from '../../src/cli/args.ts';
 import { Args, hasHelpFlag, readArgs, splitList, formatUsage } from '../../src/cli/args.ts';
 import { UsageError } from '../../src/cli/failure.ts';
 
-const SYNTAX: Syntax = {
+const SYNTAX: CommandSyntax = {
   name: 'get',
   positionals: ['KEY', '[VALUE]'],
   options: {

@@ -1,6 +1,6 @@
 /** `oxide-kv cas`: sets a key only if it holds an expected value. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
-import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS, BASE64_OPTIONS } from '../command.ts';
 import { readKey, readValue, parseTtl } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
@@ -17,10 +17,10 @@ export const command: CliCommand = {
     '--absent': 'Set KEY only if it does not exist: cas KEY VALUE --absent',
     '--ttl TIME': 'The key expires after this time, such as 30s or 5m (default: it keeps its time to live)',
     ...CLIENT_OPTIONS,
-    ...DATA_OPTIONS,
+    ...BASE64_OPTIONS,
   },
   examples: {
-    'oxide-kv cas counter 41 42': 'Count without losing an update',
+    'oxide-kv cas counter 41 42': 'Increment a counter without losing a concurrent update',
     'oxide-kv cas lock me --absent --ttl 1m': 'A lock: only the first client gets it, for a minute',
   },
   async run(args, context) {
@@ -48,7 +48,7 @@ export const command: CliCommand = {
       context.out.line('OK');
     } else {
       context.err.line(
-        `Not set: key "${decodeUtf8Lossy(key)}" ${mustBeAbsent ? 'is there already' : 'does not hold the expected value'}`,
+        `Not set: key "${decodeUtf8Lossy(key)}" ${mustBeAbsent ? 'already exists' : 'does not hold the expected value'}`,
       );
     }
     return isSwapped ? EXIT.ok : EXIT.failed;

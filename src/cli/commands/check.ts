@@ -36,8 +36,8 @@ export const command: CliCommand = {
   },
   examples: {
     'oxide-kv check history.jsonl': 'Explain a violation, if there is one',
-    'oxide-kv check history.jsonl --json | jq .reason': 'For a script',
-    'oxide-kv check - --budget-ms 60000 < history.jsonl': 'For at most a minute',
+    'oxide-kv check history.jsonl --json | jq .reason': 'Read the result in a script',
+    'oxide-kv check - --budget-ms 60000 < history.jsonl': 'Check standard input, and give up after a minute',
   },
   async run(args, context) {
     const budgetMs = args.integer('budget-ms', { min: 1, max: 86_400_000 }, undefined);
@@ -139,7 +139,9 @@ function formatResult(result: CheckResult, history: readonly Operation[]): reado
 function formatOutcomes(history: readonly Operation[]): string {
   const unknownCount = history.filter(({ outcome }) => outcome === 'unknown').length;
   const failedCount = history.filter(({ outcome }) => outcome === 'fail').length;
-  return unknownCount + failedCount === 0 ? '' : `, of which ${failedCount} failed and ${unknownCount} are unknown`;
+  return unknownCount + failedCount === 0
+    ? ''
+    : `, of which ${failedCount} failed and ${unknownCount} had an unknown outcome`;
 }
 
 function formatKeys(keys: readonly string[]): string {

@@ -1,6 +1,6 @@
 /** `oxide-kv del`: deletes a key, or all keys with a prefix. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
-import { type CliCommand, CLIENT_OPTIONS, KEY_OPTION } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS, BASE64_KEY_OPTION } from '../command.ts';
 import { readKey } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { withStore } from '../store.ts';
@@ -10,12 +10,12 @@ export const command: CliCommand = {
   name: 'del',
   positionals: ['[KEY]'],
   description: [
-    'Deletes KEY, or with --prefix all keys that begin with PREFIX: in one atomic step, or in batches if they are more than 200,000 keys or 1 GiB. Exit code 1 if there was none.',
+    'Deletes KEY, or with --prefix all keys that begin with PREFIX. The deletion is atomic, unless it covers more than 200,000 keys or 1 GiB; then it is done in batches. The exit code is 1 if no key was deleted.',
   ],
   options: {
     '--prefix PREFIX': 'Delete all keys that begin with PREFIX; "" deletes every key',
     ...CLIENT_OPTIONS,
-    ...KEY_OPTION,
+    ...BASE64_KEY_OPTION,
   },
   examples: {
     'oxide-kv del greeting': 'Delete a key',

@@ -36,7 +36,7 @@ export const command: CliCommand = {
     'Starts a real cluster and shows it in a dashboard. Each node runs in its own worker thread and has its own data directory. Use the keys at the bottom of the screen to crash, freeze, isolate and restart nodes, and watch how Raft recovers. Press t for a guided tour, ? for all keys, and q to quit.',
     'Every node has a client port (9001 and up), so "oxide-kv set", etcdctl and nc work from another terminal. The data is deleted at the end unless you give --data.',
     'With --simulated, the same node code runs on one thread in virtual time, which you can pause, step and rewind. The same seed and the same actions give the same run. While time is paused, other programs get the error "paused".',
-    'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. They are the commands of the ":" prompt, one on each line, such as "crash n1", "set x 1", "run until leader" and "expect x = 1 on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
+    'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. Each line holds one command of the ":" prompt of the dashboard, such as "crash n1", "set x 1", "run until leader" and "expect x = 1 on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
     'For the tour and the levels in a web browser, run "oxide-kv learn".',
     'Without a terminal, or with --plain, the demo prints one line for each event until you press Ctrl-C.',
   ],
@@ -59,7 +59,7 @@ export const command: CliCommand = {
     'oxide-kv demo --simulated --seed 7': 'A run that you can pause, rewind and repeat',
     'oxide-kv demo --script lesson.txt': 'Run commands and check expectations, for a test',
     'oxide-kv demo --plain': 'Print events as lines, for a log',
-    'oxide-kv demo --screen-reader': 'Hear events as sentences, and type commands',
+    'oxide-kv demo --screen-reader': 'Print events as sentences for a screen reader, and type commands',
   },
   async run(args, context) {
     checkOptionConflicts(args);

@@ -1,6 +1,6 @@
 /** `oxide-kv get`: prints the value of a key. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
-import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS, BASE64_OPTIONS } from '../command.ts';
 import { createJsonField, readKey, formatForOutput } from '../data.ts';
 import { EXIT } from '../failure.ts';
 import { withStore } from '../store.ts';
@@ -14,7 +14,7 @@ export const command: CliCommand = {
   ],
   options: {
     ...CLIENT_OPTIONS,
-    ...DATA_OPTIONS,
+    ...BASE64_OPTIONS,
     '--raw': 'Write the exact bytes to a terminal too',
   },
   examples: {

@@ -32,14 +32,14 @@ export const command: CliCommand = {
   options: {
     '--verify': 'Read every byte',
     '--keys PREFIX':
-      'Print the keys that begin with PREFIX instead, with their newest values, as JSON lines; DIR must belong to one node',
+      'Instead of the report, print the keys that begin with PREFIX and their newest values as JSON lines; DIR must belong to one node',
     '--json': 'Print one JSON document',
   },
   examples: {
     'oxide-kv inspect oxide-kv-data': 'The nodes of `oxide-kv serve`',
     'oxide-kv inspect oxide-kv-data/node-1 --keys user/': 'The keys of all users',
     'oxide-kv inspect oxide-kv-data/node-1 --verify': 'Verify all checksums',
-    'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'For a script',
+    'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'Read the result in a script',
   },
   async run(args, context) {
     const path = args.positional(0).replace(/(?<=.)\/+$/, '');
@@ -69,7 +69,10 @@ export const command: CliCommand = {
 function printKeys(paths: readonly string[], args: Args, { out, err }: Context): number {
   const [path, ...others] = paths;
   if (path === undefined || others.length > 0)
-    throw new UsageError('Option --keys reads one node', 'Name its directory, such as oxide-kv-data/node-1');
+    throw new UsageError(
+      'Option --keys needs the directory of a single node',
+      'Name its directory, such as oxide-kv-data/node-1',
+    );
   const { identity } = readReport(path, args, undefined);
   if (identity === undefined)
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
@@ -88,7 +91,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
     const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
     if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
     if (store.damage === undefined) return EXIT.ok;
-    err.line(`Later writes are missing, the log is damaged: ${store.damage}`);
+    err.line(`Later writes are missing because the log is damaged: ${store.damage}`);
     return EXIT.failed;
   } finally {
     store.close();

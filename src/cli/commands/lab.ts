@@ -27,8 +27,8 @@ export const command: CliCommand = {
   positionals: ['[init]', '[FILE]'],
   description: [
     `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
-    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
-    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C. Elsewhere it runs once. The exit code of a single check is 0 if all stages held, and 1 if not. FILE is run as a program with your permissions, so check the code of others in a container.',
+    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
+    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
   ],
   options: {
     '--once': 'Check once and exit, also in a terminal',
@@ -38,7 +38,7 @@ export const command: CliCommand = {
   examples: {
     'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}`,
     'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
-    'oxide-kv lab --once --seed 2': 'Try other runs',
+    'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
     'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
   },
   async run(args, context) {
@@ -110,7 +110,7 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
       out.line('');
       // The summary is repeated because a long report scrolls its first line off the screen.
       out.line(
-        `${result.passed.length} of 4 stages held. Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`,
+        `${result.passed.length} of 4 stages passed. Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`,
       );
     }
     await nextSave;

@@ -1,16 +1,16 @@
 /** `oxide-kv learn`: serves the web page with the Raft tour and the game levels, to one student or to a class. */
 import type { CliCommand } from '../command.ts';
-import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
+import { PAGE_SERVER_OPTIONS, servePage } from '../serve-page.ts';
 
 export const command: CliCommand = {
   name: 'learn',
   positionals: [],
   description: [
     'Serves a page that teaches Raft with a tour, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',
-    "With --host 0.0.0.0, a class can join by a QR code, and every browser runs its own cluster. The command also prints a private link to the teacher's view, which shows the progress of the class and its votes on each question.",
+    "With --host 0.0.0.0, a class can join by a QR code, and every browser runs its own cluster. The command also prints a private link to the teacher's view, which shows the progress of the class and how the students answered each question.",
     'Without a terminal, the command prints the address and does not open a browser.',
   ],
-  options: { ...SERVER_OPTIONS, '--json': 'Print the links as JSON, and do not open a browser' },
+  options: { ...PAGE_SERVER_OPTIONS, '--json': 'Print the links as JSON, and do not open a browser' },
   examples: {
     'oxide-kv learn': 'Take the tour and play the levels',
     'oxide-kv learn --host 0.0.0.0': 'Teach a class',

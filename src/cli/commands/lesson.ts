@@ -5,7 +5,7 @@ import { checkActionArgs } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { readSource } from '../script-run.ts';
-import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
+import { PAGE_SERVER_OPTIONS, servePage } from '../serve-page.ts';
 import { runUntilStopped } from '../show-cluster.ts';
 
 const CHECK_ACTION = 'check';
@@ -15,11 +15,11 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: serves the page until Ctrl-C, and opens your level in a browser. A level is a text file of about twenty lines; src/demo/lessons/README.md explains the format.',
-    'link FILE: prints a link that contains the level, for oxide-kv.html. For a class, append its fragment ("#" and the rest) to the address that "oxide-kv learn" prints.',
-    'check FILE: tests a level by playing it. The solution must solve the level. It must fail if any one action is left out, and also if the broken rule is restored. The wrong attempts that the file lists must fail, too. A failed check names the line or the goal, and says why. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
+    'FILE: serves the page of "oxide-kv learn" until Ctrl-C, and opens your level in a browser. A lesson file defines one game level in about twenty lines of text; src/demo/lessons/README.md explains the format.',
+    'link FILE: prints a link to the page oxide-kv.html, with the level encoded in it. For a class, append its fragment ("#" and the rest) to the address that "oxide-kv learn" prints.',
+    'check FILE: tests a level by playing it. The solution in the file must solve the level. That solution must fail if any one action is left out, and also if the Raft rule that the level disables is enabled again. The wrong attempts that the file lists must fail, too. A failed check names the line or the goal, and says why. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],
-  options: { ...SERVER_OPTIONS, '--json': 'Print the link or the findings as JSON' },
+  options: { ...PAGE_SERVER_OPTIONS, '--json': 'Print the link or the findings as JSON' },
   examples: {
     'oxide-kv lesson my-level.txt': 'Play it in a browser',
     'oxide-kv lesson check my-level.txt': 'Check it before a class plays it',

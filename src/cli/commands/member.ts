@@ -26,7 +26,7 @@ export const command: CliCommand = {
   positionals: ['ACTION', '[ID]', '[ADDR]'],
   description: [
     'Shows or changes the members of the cluster. ACTION is list, add ID ADDR, promote ID or remove ID.',
-    'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start it with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. ADDR is its peer address.',
+    'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start the node with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. ADDR is its peer address.',
     'The cluster makes one change at a time; the next one waits, up to --timeout. The leader can be removed, too: it leads until the change is committed, and another node takes over.',
   ],
   options: {
@@ -82,7 +82,7 @@ export const command: CliCommand = {
 function createAlreadyMemberError(status: StatusDocument, id: number, addr: string): CommandError {
   const { address = '' } = parseStatusMembers(status).find((member) => member.id === id) ?? {};
   const addressText = address === '' || address === addr ? '' : `, at ${address}`;
-  const hint = `If it has moved or lost its data: \`oxide-kv member remove ${id}\`, and add it again`;
+  const hint = `If it has moved or lost its data, run \`oxide-kv member remove ${id}\`, and add it again`;
   return new CommandError('already_member', `Node ${id} is a member already${addressText}. ${hint}`);
 }
 

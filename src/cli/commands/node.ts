@@ -19,7 +19,7 @@ import {
 import type { Args } from '../args.ts';
 import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
+import { JSON_EVENT_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
 import {
   ENGINE_OPTION,
   HISTORY_OPTION,
@@ -46,17 +46,17 @@ export const command: CliCommand = {
     'Ids: without --id the nodes get 1, 2, 3… in the order of their addresses (--addr and --peers), sorted by host and then by port number. So every node must be given the same addresses, written the same way ("localhost" and "127.0.0.1" differ). With --id N this node has id N and the peers take the other ids in that order. Peers may carry their ids as ID=HOST:PORT. A node must keep its id as long as it keeps its data.',
     'With --cluster NAME the nodes identify each other by that name and their ids. So two nodes may use different addresses for the same peer, and addresses may change later: a node that has moved connects to the others and keeps working. To announce its new address to all nodes, run `oxide-kv member remove ID` and `member add ID ADDR`. Without --cluster, all addresses together identify the cluster: a node whose address has changed is refused.',
     'With --join the node joins a running cluster: it waits until `oxide-kv member add ID ADDR` adds it, and learns everything else from the log. It needs an --id that no node ever had. With --cluster, any one member is enough for --peers. Without it, --peers must list all initial members, written as in their own options. The other nodes need no new options: in a running cluster the log defines the members, and --peers only supplies their addresses.',
-    'A node that has lost its data must be removed with `oxide-kv member remove ID`, and added again. Start it with the same options as before and --join. With --id but without --cluster, its own address must be among the --peers.',
+    'A node that has lost its data must be removed with `oxide-kv member remove ID`, and added again. Start it with the same options as before and --join. If those options include --id but not --cluster, add the address of the node itself to --peers.',
     'Data stays in ./oxide-kv-node-HOST-PORT (from --addr) unless --data says otherwise. With --json, standard output has one line once the node listens: {"event":"ready","id":2,"addr":"127.0.0.1:8002","client":"127.0.0.1:9002"}.',
   ],
   options: {
     '-a, --addr HOST:PORT': 'The peer address that this node advertises (required)',
-    '--client-addr HOST:PORT': `The address that it advertises to clients, including etcd clients (default: --addr with its port plus ${CLIENT_PORT_OFFSET})`,
+    '--client-addr HOST:PORT': `The address that this node advertises to clients, including etcd clients (default: --addr with its port plus ${CLIENT_PORT_OFFSET})`,
     '--listen HOST[:PORT]':
       'The address to listen on for peers, if it differs from --addr, such as 0.0.0.0 in a container',
     '--client-listen HOST[:PORT]': 'The address to listen on for clients (default: the host of --listen)',
     '-p, --peers HOST:PORT…':
-      'The other nodes, separated by spaces or commas; the list may include this node. Without peers, the node forms a cluster of one after five seconds, unless members of an existing cluster contact it first',
+      'The other nodes, separated by spaces or commas; the list may include this node. Without peers, the node forms a single-node cluster after five seconds, unless members of an existing cluster contact it first',
     '--id N': 'Id of this node (default: from the order of the addresses)',
     '--cluster NAME':
       'Name of the cluster, the same on all its nodes, as `oxide-kv status` shows it; needs --id and peers as ID=HOST:PORT (default: the set of addresses identifies the cluster)',
@@ -69,24 +69,25 @@ export const command: CliCommand = {
     ...CONNECTIONS_OPTION,
     ...SERVER_TLS_OPTIONS,
     ...PROBES_OPTION,
-    '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
+    '--no-forward':
+      'Instead of forwarding requests, followers reject them with "Not a leader" and the address of the leader',
     '--election-ms MS':
       'Election timeouts are random, from MS to twice that (default 250); raise it for slow networks, to the same value on all nodes',
     '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
-      'Serve reads with a lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
+      'Serve reads under a leader lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
     '--snapshot-entries N': `Take a snapshot and compact the log after this many entries (default ${DEFAULT_SNAPSHOT_ENTRIES})`,
     '--insecure-listen':
       'Let other machines reach the client port without --client-ca, and the peer port without --secret',
-    ...JSON_OPTIONS,
+    ...JSON_EVENT_OPTIONS,
   },
   examples: {
     'oxide-kv node --addr 127.0.0.1:8001 --peers 127.0.0.1:8002 127.0.0.1:8003':
-      'One of three on this machine; clients connect to 9001',
+      'One of three nodes on this machine; clients connect to port 9001',
     'oxide-kv node --addr 10.0.0.1:8001 --peers 10.0.0.2:8001,10.0.0.3:8001 --insecure-listen':
       'One of three machines in a private network',
     'oxide-kv node --addr 10.0.0.1:8001 --peers 10.0.0.2:8001,10.0.0.3:8001 --secret secret':
-      'The same in any network: nodes encrypt their traffic, and accept only local clients',
+      'The same in an untrusted network: nodes encrypt their traffic, and accept only local clients',
     'oxide-kv node --addr 10.0.0.1:8001 --peers 1=10.0.0.1:8001 2=10.0.0.2:8001 3=10.0.0.3:8001 --insecure-listen':
       'The same --peers on all nodes, with explicit ids',
     'oxide-kv node --addr 127.0.0.1:8004 --id 4 --join --peers 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003':
@@ -109,7 +110,8 @@ export const command: CliCommand = {
 
 /** Parses the options of a node. Throws a {@link UsageError}. */
 export function parseNodeOptions(args: Args): StandaloneNodeOptions {
-  const { addr, client, listen, clientListen } = readAddresses(args);
+  const { advertisedPeerAddress, advertisedClientAddress, peerListenAddress, clientListenAddress } =
+    readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
   const electionMs = args.integer('election-ms', { min: 10, max: 60_000 }, 250);
   const heartbeatMs = args.integer('heartbeat-ms', { min: 1, max: 60_000 }, Math.min(50, Math.floor(electionMs / 5)));
@@ -117,8 +119,12 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
     throw new UsageError(`Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`);
   }
   const join = args.has('join');
-  const { self, ...membership } = (join ? assignJoinIds : assignIds)(formatAddress(addr), args.list('peers'), id);
-  const clientAddr = formatAddress(client);
+  const { self, ...membership } = (join ? assignJoinIds : assignIds)(
+    formatAddress(advertisedPeerAddress),
+    args.list('peers'),
+    id,
+  );
+  const clientAddr = formatAddress(advertisedClientAddress);
   if (membership.peers.some((peer) => peer.addr === clientAddr))
     throw new UsageError(`Peer ${clientAddr} is the client address of this node`, 'Give the --addr of each peer');
   return {
@@ -128,9 +134,12 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
     join,
     snapshotEntries: args.integer('snapshot-entries', { min: 1, max: SNAPSHOT_ENTRIES_MAX }, DEFAULT_SNAPSHOT_ENTRIES),
     clientAddr,
-    listen: formatAddress(listen),
-    clientListen: formatAddress(clientListen),
-    dataDir: resolve(args.text('data') ?? `oxide-kv-node-${addr.host.replaceAll(':', '-')}-${addr.port}`),
+    listen: formatAddress(peerListenAddress),
+    clientListen: formatAddress(clientListenAddress),
+    dataDir: resolve(
+      args.text('data') ??
+        `oxide-kv-node-${advertisedPeerAddress.host.replaceAll(':', '-')}-${advertisedPeerAddress.port}`,
+    ),
     electionMs,
     heartbeatMs,
     leaseReads: args.has('lease-reads'),
@@ -144,12 +153,10 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
 }
 
 interface Addresses {
-  /** The address that is advertised to the other nodes. */
-  readonly addr: Address;
-  /** The address that is advertised to clients. */
-  readonly client: Address;
-  readonly listen: Address;
-  readonly clientListen: Address;
+  readonly advertisedPeerAddress: Address;
+  readonly advertisedClientAddress: Address;
+  readonly peerListenAddress: Address;
+  readonly clientListenAddress: Address;
 }
 
 function readAddresses(args: Args): Addresses {
@@ -157,42 +164,43 @@ function readAddresses(args: Args): Addresses {
   if (addrText === undefined) {
     throw new UsageError('Command "node" needs --addr HOST:PORT', 'See: oxide-kv help node');
   }
-  const addr = parseAddress(addrText, 'Option --addr');
+  const advertisedPeerAddress = parseAddress(addrText, 'Option --addr');
   const clientText = args.text('client-addr');
-  if (clientText === undefined && addr.port + CLIENT_PORT_OFFSET > 65_535) {
+  if (clientText === undefined && advertisedPeerAddress.port + CLIENT_PORT_OFFSET > 65_535) {
     throw new UsageError(
-      `Port ${addr.port} plus ${CLIENT_PORT_OFFSET} is not a valid client port`,
+      `Port ${advertisedPeerAddress.port} plus ${CLIENT_PORT_OFFSET} is not a valid client port`,
       'Give --client-addr',
     );
   }
   // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections only.
   const isClientPortLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
-  const client =
+  const advertisedClientAddress =
     clientText === undefined
       ? {
-          host: isClientPortLocal && !isLoopback(addr.host) ? '127.0.0.1' : addr.host,
-          port: addr.port + CLIENT_PORT_OFFSET,
+          host: isClientPortLocal && !isLoopback(advertisedPeerAddress.host) ? '127.0.0.1' : advertisedPeerAddress.host,
+          port: advertisedPeerAddress.port + CLIENT_PORT_OFFSET,
         }
       : parseAddress(clientText, 'Option --client-addr');
-  const listen = parseListenAddress(args.text('listen'), addr, 'Option --listen');
-  const clientListenHost = args.has('listen') && !isClientPortLocal ? listen.host : client.host;
-  const clientListen = parseListenAddress(
+  const peerListenAddress = parseListenAddress(args.text('listen'), advertisedPeerAddress, 'Option --listen');
+  const clientListenHost =
+    args.has('listen') && !isClientPortLocal ? peerListenAddress.host : advertisedClientAddress.host;
+  const clientListenAddress = parseListenAddress(
     args.text('client-listen'),
-    { host: clientListenHost, port: client.port },
+    { host: clientListenHost, port: advertisedClientAddress.port },
     'Option --client-listen',
   );
   for (const [peerAddress, clientAddress] of [
-    [addr, client],
-    [listen, clientListen],
+    [advertisedPeerAddress, advertisedClientAddress],
+    [peerListenAddress, clientListenAddress],
   ] as const) {
     const text = formatAddress(peerAddress);
     if (text === formatAddress(clientAddress))
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
   }
   const isInsecureAllowed = args.has('insecure-listen');
-  if (!args.has('secret')) checkListenHosts([listen.host], isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
-  checkListenHosts([clientListen.host], isInsecureAllowed || args.has('client-ca'));
-  return { addr, client, listen, clientListen };
+  if (!args.has('secret')) checkListenHosts([peerListenAddress.host], isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
+  checkListenHosts([clientListenAddress.host], isInsecureAllowed || args.has('client-ca'));
+  return { advertisedPeerAddress, advertisedClientAddress, peerListenAddress, clientListenAddress };
 }
 
 /**
@@ -202,7 +210,7 @@ function readAddresses(args: Args): Addresses {
 function readClusterName(args: Args): string | undefined {
   const name = parseClusterName(args);
   if (name !== undefined && args.list('peers').some((peer) => !peer.includes('='))) {
-    throw new UsageError('Option --cluster needs ids', 'Give --id N, and the peers as ID=HOST:PORT');
+    throw new UsageError('Option --cluster needs explicit node ids', 'Give --id N, and the peers as ID=HOST:PORT');
   }
   return name;
 }
@@ -211,7 +219,7 @@ function readClusterName(args: Args): string | undefined {
 function formatAddCommands({ id, addr, wasInitialMember }: StandaloneNodeOptions): string {
   const addCommand = `oxide-kv member add ${id} ${addr}`;
   return wasInitialMember === true
-    ? `oxide-kv member remove ${id}, then ${addCommand}, if it has lost its data`
+    ? `oxide-kv member remove ${id}, then ${addCommand} (run both only if this node has lost its data)`
     : `${addCommand}, unless it is a member already`;
 }
 
@@ -246,10 +254,12 @@ async function runNode(
     } else {
       const peersText = peers.map((peer) => `${peer.id} at ${peer.addr}`).join(', ');
       const sizeText = nodeOptions.join ? '' : ` of ${peers.length + 1}`;
-      out.line(`Oxide-KV node ${id}${sizeText}, data in ${dataDir}. Ctrl-C stops`);
+      out.line(`Oxide-KV node ${id}${sizeText}, data in ${dataDir}. Press Ctrl-C to stop`);
       const etcdctl = `etcdctl --endpoints ${clientAddr}${formatTlsFlags(args, '--cacert')}`;
       out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
-      out.line(`  for nodes    ${addr}${peersText === '' ? ' (no peers: a cluster of one)' : `; peers ${peersText}`}`);
+      out.line(
+        `  for nodes    ${addr}${peersText === '' ? ' (no peers: a single-node cluster)' : `; peers ${peersText}`}`,
+      );
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);

@@ -4,7 +4,7 @@ import type { StoreScan } from '../../client/scan.ts';
 import { type KeyMetadata, toKeyMetadata } from '../../kv/operation.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
-import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS, BASE64_OPTIONS } from '../command.ts';
 import { createJsonField, readKey, formatForOutput } from '../data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { fetchLeases } from '../leases.ts';
@@ -24,23 +24,24 @@ export const command: CliCommand = {
   name: 'scan',
   positionals: ['[PREFIX]'],
   description: [
-    'Lists the keys that begin with PREFIX (all keys without one) in byte order, as KEY, a tab, and VALUE.',
+    'Lists the keys that begin with PREFIX (all keys if PREFIX is omitted) in byte order, as KEY, a tab, and VALUE.',
     'Keys and values with tabs or newlines are unambiguous only with --json, which prints one object on each line.',
   ],
   options: {
     '--limit N': 'Stop after this many keys (default 1000)',
     '--after KEY': 'Begin after this key, such as the last key of the previous page',
     '--keys-only': 'Leave the values out',
-    '--watch': 'Then print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
+    '--watch':
+      'After the listing, print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
     ...CLIENT_OPTIONS,
-    ...DATA_OPTIONS,
+    ...BASE64_OPTIONS,
     '--raw': 'Write the exact bytes to a terminal too',
   },
   examples: {
     'oxide-kv scan': 'Everything',
     'oxide-kv scan user/ --limit 10': 'The first ten users',
     'oxide-kv scan user/ --limit 10 --after user/jane': 'The next ten',
-    'oxide-kv scan user/ --json | jq -r .key': 'For a script',
+    'oxide-kv scan user/ --json | jq -r .key': 'Print only the keys, for a script',
     'oxide-kv scan config --watch': 'Watch for changes',
   },
   async run(args, context) {

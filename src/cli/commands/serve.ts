@@ -19,7 +19,7 @@ import { VERSION } from '../../lib/version.ts';
 import type { TestStoreOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context, StopSignal } from '../command.ts';
-import { JSON_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
+import { JSON_EVENT_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
 import { ENGINE_OPTION, HISTORY_OPTION, parseEngine, parseHistoryRevisions } from '../engine-option.ts';
 import { CommandError, EXIT, awaitStart, UsageError } from '../failure.ts';
 import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
@@ -36,7 +36,7 @@ export const command: CliCommand = {
   description: [
     'Runs a cluster of real nodes, each a thread with its own data directory and its own port, until Ctrl-C or SIGTERM. A node that crashes is restarted. Any node accepts any request, and forwards it to the leader. Each port serves the etcd API (gRPC, and JSON over HTTP) and a protocol of JSON lines.',
     `Data stays in ./${DEFAULT_DATA_DIR} (or --data DIR): serve the same directory again to restart the cluster. If a port is in use, the nodes take the next free block of ports, with a warning on standard error.`,
-    'With --json, standard output has one line, once there is a leader: {"event":"ready","leader":1,"nodes":[{"id":1,"client":"127.0.0.1:9001"},…]}. With --events too, one more line for each event: {"event":"cluster","atMs":…,"node":…,"level":…,"kind":…,"text":…}. If a node without a majority repeats an event, only the 1st, 10th, 100th… occurrence is printed, with the count in "times".',
+    'With --json, standard output has one line, once there is a leader: {"event":"ready","leader":1,"nodes":[{"id":1,"client":"127.0.0.1:9001"},…]}. With --events too, one more line for each event: {"event":"cluster","atMs":…,"node":…,"level":…,"kind":…,"text":…}. If a node repeats an event because it cannot reach a majority, only the 1st, 10th, 100th… occurrence is printed, with the count in "times".',
   ],
   options: {
     '-n, --nodes N': 'Number of nodes of a new cluster, 1 to 9 (default 3)',
@@ -52,12 +52,13 @@ export const command: CliCommand = {
     '--insecure-listen':
       'Allow a --host that other machines can reach, even without --client-ca: clients are then not authenticated',
     '--strict-ports': 'Fail if a port is in use',
-    '--no-forward': 'Followers reject requests with "Not a leader", and name the leader',
+    '--no-forward':
+      'Instead of forwarding requests, followers reject them with "Not a leader" and the address of the leader',
     '--seed N': 'Seed of the election timeouts (default: random; 1 with --test)',
     '--test':
-      'An etcd for testing other programs: data stays in memory, and "POST /do" controls time and faults. All nodes share one port, 2379 by default, and it fails if that is in use. oxide-etcd is the same with the flags of etcd',
+      'Run a simulated cluster that replaces etcd in the tests of other programs: data stays in memory, and "POST /do" controls time and faults. All nodes share one port, 2379 by default; the command fails if that port is in use. oxide-etcd runs the same server, but takes the flags of etcd',
     ...TIME_OPTION,
-    ...JSON_OPTIONS,
+    ...JSON_EVENT_OPTIONS,
   },
   examples: {
     'oxide-kv serve': 'Three nodes on ports 9001 to 9003',
@@ -65,7 +66,7 @@ export const command: CliCommand = {
       'Five nodes, with other ports and another directory',
     'oxide-kv serve --json': 'One line with all addresses when it is ready',
     'oxide-kv serve --client-port 2379': 'The default port of etcd clients',
-    'oxide-kv serve --test': 'An etcd for tests: you control time and faults over HTTP',
+    'oxide-kv serve --test': 'A replacement for etcd in tests: you control time and faults over HTTP',
     "curl -d 'run 31m' 127.0.0.1:2379/do": 'With --test: let a lease of half an hour expire',
     "curl -d 'crash leader' 127.0.0.1:2379/do": 'With --test: elect another leader',
     "curl -d 'reset' 127.0.0.1:2379/do": 'With --test: empty the store and end all faults, for the next test',
@@ -197,7 +198,8 @@ async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
   return await new Promise((resolveReasons) => {
     cluster.onEvent(({ kind }) => {
       if (kind !== 'storage') return;
-      // The view shows which nodes are restarting only after this event has been handled.
+      // The check is deferred, because `cluster.view()` does not show which nodes are restarting until this event has been
+      // handled.
       queueMicrotask(() => {
         const { nodes } = cluster.view();
         const reasons = nodes
@@ -213,6 +215,6 @@ async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
 
 function printBanner(cluster: ClusterHandle, out: Context['out']): void {
   const nodes = formatCount(cluster.nodes.length, 'node');
-  out.line(`Oxide-KV ${VERSION}: ${nodes}, data in ${cluster.dataDir}. Ctrl-C stops`);
+  out.line(`Oxide-KV ${VERSION}: ${nodes}, data in ${cluster.dataDir}. Press Ctrl-C to stop`);
   for (const { id, client } of cluster.nodes) out.line(`  node ${id}  ${client}`);
 }

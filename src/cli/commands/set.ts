@@ -1,5 +1,5 @@
 /** `oxide-kv set`: sets a key to a value. */
-import { type CliCommand, CLIENT_OPTIONS, DATA_OPTIONS, reportSuccess } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS, BASE64_OPTIONS, reportSuccess } from '../command.ts';
 import { readKey, readValue, parseTtl } from '../data.ts';
 import { withStore } from '../store.ts';
 
@@ -12,7 +12,7 @@ export const command: CliCommand = {
   ],
   options: {
     ...CLIENT_OPTIONS,
-    ...DATA_OPTIONS,
+    ...BASE64_OPTIONS,
     '--ttl TIME': 'The key expires after this time, such as 30s, 1h30m or 7d, unless it is set again',
   },
   examples: {

@@ -36,9 +36,9 @@ const SEEDS_PER_BATCH = {
 interface FuzzRun {
   readonly profile: ProfileName;
   readonly seeds: readonly SeedRange[];
-  /** The name of the mutant that `--broken` selects. */
+  /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
   readonly broken: string | undefined;
-  /** The numbers of the faults to skip. */
+  /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
   readonly omit: ReadonlySet<number>;
   readonly threadCount: number;
   /** Every Nth seed is run twice, to check that the simulation is deterministic. 0 disables this check. */
@@ -51,24 +51,24 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper run cores and complete nodes without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',
     '--seed N': 'Run this seed only',
     '--profile NAME': `One of ${PROFILES.join(', ')} (default core)`,
     '--jobs N': 'Threads (default: one for each processor)',
-    '--broken NAME': 'Break this safety rule of Raft or of a node; "list" prints all rules',
-    '--omit LIST': 'With --seed: skip the faults with these numbers',
+    '--broken NAME': 'Disable this safety rule of Raft or of a node; "list" prints all rules',
+    '--omit LIST': 'With --seed: skip the faults with these numbers, as in the "To reproduce" line of a failure',
     '--trace': 'With --seed: print every event',
     '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${RERUN_EVERY}, 0: none)`,
     '--results FILE': 'Append the totals to this file as one line of JSON',
     '--json': 'Print one JSON object at the end',
   },
   examples: {
-    'oxide-kv sim --seeds 1..4000': 'A minute of the Raft core',
+    'oxide-kv sim --seeds 1..4000': 'Test the Raft core for about a minute',
     'oxide-kv sim --profile full --seeds 1..200': 'Complete nodes, with disks and clients',
-    'oxide-kv sim --broken forgets-its-vote': 'Break a rule, and see whether the checks catch it',
+    'oxide-kv sim --broken forgets-its-vote': 'Disable a rule, and see whether the checks catch it',
     'oxide-kv sim --seed 7 --trace': 'All events of one run',
   },
   async run(args, context) {

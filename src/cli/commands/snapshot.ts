@@ -18,7 +18,7 @@ export const command: CliCommand = {
   description: [
     'Without ACTION: makes every endpoint save a snapshot of its state in its own data directory, and compact its log. Nodes do this by themselves as the log grows. Use it before you stop a node for a long time, or before a new one joins.',
     'save FILE: writes a consistent copy of all keys, with their revisions, history and leases, to FILE. It is the file that `etcdctl snapshot save` writes: an etcd database with a checksum. Remaining times to live are rounded up to seconds. For a readable copy, use `oxide-kv export`.',
-    'restore FILE --data DIR: creates the data directories of a new cluster from FILE, and prints its NAME. Start the cluster with `oxide-kv serve --data DIR`, or each node with a command such as `oxide-kv node --data DIR/node-1 --id 1 --cluster NAME --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT`. Restore only once, and copy the directories to the other machines. The new name keeps out members of other clusters, so give --cluster only a name that no cluster ever had. The first new revision is derived from the current time, so new revisions are higher than all earlier ones, including those of other restores. Keys with a time to live keep their remaining time; old revisions are not restored. FILE may also be a backup of an etcd, or the file member/snap/db of a stopped etcd.',
+    'restore FILE --data DIR: creates the data directories of a new cluster from FILE, and prints its NAME. Start the cluster with `oxide-kv serve --data DIR`, or each node with a command such as `oxide-kv node --data DIR/node-1 --id 1 --cluster NAME --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT`. Restore only once, and copy the directories to the other machines. Nodes reject peers whose cluster name differs, so give --cluster a name that no other cluster has ever had. The first new revision is derived from the current time, so new revisions are higher than all earlier ones, including those of other restores. Keys with a time to live keep their remaining time; old revisions are not restored. FILE may also be a backup of an etcd, or the file member/snap/db of a stopped etcd.',
     'FILE "-" is standard output or input.',
   ],
   options: {
@@ -30,8 +30,8 @@ export const command: CliCommand = {
   },
   examples: {
     'oxide-kv snapshot -e 127.0.0.1:9001,127.0.0.1:9002': 'Make two nodes save a snapshot',
-    'oxide-kv snapshot save backup.db': 'A backup',
-    'oxide-kv snapshot restore backup.db --data restored': 'A new cluster from it',
+    'oxide-kv snapshot save backup.db': 'Save a backup',
+    'oxide-kv snapshot restore backup.db --data restored': 'Create a new cluster from that backup',
   },
   async run(args, context) {
     const action = args.positional(0);

@@ -37,14 +37,14 @@ export const command: CliCommand = {
   name: 'status',
   positionals: [],
   description: [
-    'Shows role, term and log positions of every endpoint, and of the other members that they know. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
+    'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
     'Below the table are the current problems that nodes report about themselves or their peers.',
     'Exit code 1 if there is no leader, or if two nodes belong to different clusters; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
-    `With --node it queries only the endpoints, once, with a timeout of ${HEALTH_TIMEOUT_MS} ms unless --timeout is given: a health check. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
+    `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
   ],
   options: {
     '--wait TIME': 'Wait until the endpoints are ready, for at most this long, such as 30s',
-    '--node': 'Show only the endpoints, and whether they are ready',
+    '--node': 'Query only the given endpoints, and check whether they are ready',
     ...CLIENT_OPTIONS,
     '--timeout MS': `Timeout for the response of a node (default ${RESPONSE_TIMEOUT_MS})`,
   },
@@ -63,36 +63,36 @@ export const command: CliCommand = {
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
     const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
       Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
-    let shards: readonly (readonly EndpointStatus[])[] = [];
+    let statusesByCluster: readonly (readonly EndpointStatus[])[] = [];
     let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
     const stopWaitReporter = startWaitReporter(context, async () => unreadyReasons[0]);
     try {
-      [shards, unreadyReasons] = await poll();
+      [statusesByCluster, unreadyReasons] = await poll();
       while (unreadyReasons.length > 0 && performance.now() < deadlineMs) {
         await new Promise<void>((resolve) => void setTimeout(resolve, RETRY_DELAY_MS));
-        [shards, unreadyReasons] = await poll();
+        [statusesByCluster, unreadyReasons] = await poll();
       }
     } finally {
       stopWaitReporter();
     }
     // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes had
     // caught up.
-    if (args.has('wait') && unreadyReasons.length === 0) shards = await queryAll();
-    const hasLeader = shards.every((statuses) => findLeaderId(statuses) !== undefined);
+    if (args.has('wait') && unreadyReasons.length === 0) statusesByCluster = await queryAll();
+    const hasLeader = statusesByCluster.every((statuses) => findLeaderId(statuses) !== undefined);
     if (args.has('json')) {
-      const [first, ...others] = shards.map(createStatusJson);
+      const [first, ...others] = statusesByCluster.map(createStatusJson);
       context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
     } else {
-      for (const statuses of shards) {
+      for (const statuses of statusesByCluster) {
         for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)])
           context.out.line(line);
         if (findLeaderId(statuses) === undefined && !shouldCheckReadiness)
           context.err.line('No leader among the nodes that answered');
       }
     }
-    const clusterMismatches = shards.flatMap(listClusterMismatches);
+    const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
     for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
-    if (shards.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
+    if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
     const isHealthy = clusterMismatches.length + unreadyReasons.length === 0;
     return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
   },
@@ -121,7 +121,7 @@ interface EndpointStatus {
    * Set only for a member that cannot be queried, because it runs on another machine and accepts only local clients. The value is
    * that member's id.
    */
-  readonly localOnlyId?: number;
+  readonly localOnlyMemberId?: number;
 }
 
 /**
@@ -171,7 +171,7 @@ function listLocalOnlyMembers(statuses: readonly EndpointStatus[]): readonly End
   for (const { status = {} } of statuses) {
     for (const member of parseStatusMembers(status).filter((each) => isLocalOnly(each, status))) {
       const errorMessage = `accepts only local clients, on ${tryParseAddress(member.address)?.host}`;
-      statusesById.set(member.id, { endpoint: member.client, errorMessage, localOnlyId: member.id });
+      statusesById.set(member.id, { endpoint: member.client, errorMessage, localOnlyMemberId: member.id });
     }
   }
   for (const node of statuses) statusesById.delete(getNodeId(node));
@@ -195,12 +195,14 @@ function findLeaderId(statuses: readonly EndpointStatus[]): number | undefined {
   const newestLeader = leaders.toSorted((a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'))[0];
   if (newestLeader !== undefined) return getNodeId(newestLeader);
   const reportedLeaders = new Set(statuses.map((node) => getNumber(node, 'raft', 'leader')));
-  return statuses.find(({ localOnlyId }) => localOnlyId !== undefined && reportedLeaders.has(localOnlyId))?.localOnlyId;
+  return statuses.find(
+    ({ localOnlyMemberId }) => localOnlyMemberId !== undefined && reportedLeaders.has(localOnlyMemberId),
+  )?.localOnlyMemberId;
 }
 
 /** Returns the id of the node, or 0 if it did not respond. */
 function getNodeId(node: EndpointStatus): number {
-  return node.localOnlyId ?? getNumber(node, 'raft', 'id');
+  return node.localOnlyMemberId ?? getNumber(node, 'raft', 'id');
 }
 
 const HEADER: readonly string[] =
@@ -251,7 +253,7 @@ function formatStatusTable(statuses: readonly EndpointStatus[]): readonly string
   const sorted = statuses.toSorted((a, b) => getNodeId(a) - getNodeId(b));
   const rows = sorted.map((node) =>
     node.status === undefined
-      ? [String(node.localOnlyId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')]
+      ? [String(node.localOnlyMemberId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')]
       : [
           formatCell(node, 'raft', 'id'),
           node.endpoint,
@@ -282,7 +284,7 @@ function formatRole(node: EndpointStatus): string {
   const role = getText(node, 'raft', 'role');
   if (role !== 'follower' || !Array.isArray(node.status?.['members'])) return role;
   const self = parseStatusMembers(node.status).find(({ id }) => id === getNumber(node, 'raft', 'id'));
-  if (self === undefined) return 'no member';
+  if (self === undefined) return 'not a member';
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
@@ -292,7 +294,7 @@ function formatRole(node: EndpointStatus): string {
  */
 function formatLeaderNote(node: EndpointStatus): string {
   const targetId = getNumber(node, 'raft', 'transfer_to');
-  if (targetId !== 0) return ` (transfers to ${targetId})`;
+  if (targetId !== 0) return ` (transferring to ${targetId})`;
   const leaseUntilMs = getNumber(node, 'raft', 'lease_until_ms');
   return leaseUntilMs > getNumber(node, 'raft', 'deadline_ms') ? ' (lease)' : '';
 }

@@ -8,17 +8,17 @@ export const command: CliCommand = {
   name: 'transfer',
   positionals: ['[ID]'],
   description: [
-    'Transfers leadership to node ID, or to the follower with the most complete log. Writes wait meanwhile, for about as long as one message takes. If the target does not take over within an election timeout, the old leader continues to lead. The target may still win later: then the outcome is reported as unknown, and `oxide-kv status` shows the leader.',
+    'Transfers leadership to node ID, or to the follower with the most complete log. Writes are paused during the transfer, for about one network delay. If the target does not take over within an election timeout, the old leader continues to lead. The target may still win later: then the outcome is reported as unknown, and `oxide-kv status` shows the leader.',
   ],
   options: CLIENT_OPTIONS,
   examples: {
     'oxide-kv transfer 2': 'Make node 2 the leader, before node 1 is stopped',
-    'oxide-kv transfer': 'To the follower with the most complete log',
+    'oxide-kv transfer': 'Transfer leadership to the follower with the most complete log',
   },
   async run(args, context) {
     const idText = args.positional(0);
     const targetId = idText === '' ? undefined : parseNodeId(idText, 'transfer');
     const leader = await withCluster(args, context, (client) => client.transferLeader(targetId));
-    return reportSuccess(args, context, { leader }, `Node ${leader} leads`);
+    return reportSuccess(args, context, { leader }, `Node ${leader} is the leader`);
   },
 };

@@ -14,17 +14,17 @@ import { EXIT, awaitStart } from '../failure.ts';
 
 /** How long the last step waits for a read that is blocked. */
 const BLOCKED_READ_MS = 2000;
-const COLUMN_CHARS = 42;
+const COLUMN_WIDTH = 42;
 
 export const command: CliCommand = {
   name: 'two-phase',
   positionals: [],
   description: [
     'Ann and Bob have accounts on two independent clusters. Coordinators transfer money between the accounts and crash halfway, and other clients recover the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
-    'Enter shows the next step; without a terminal all steps are printed. The clusters are real, and are deleted at the end. `sharded()` runs the same code.',
+    'Press Enter for the next step. Without a terminal, all steps are printed at once. The clusters are real, and are deleted at the end. The client that `sharded()` returns uses the same implementation of the protocol.',
   ],
   options: {},
-  examples: { 'oxide-kv two-phase': 'Step by step', 'oxide-kv two-phase > story.txt': 'To read it later' },
+  examples: { 'oxide-kv two-phase': 'Step by step', 'oxide-kv two-phase > story.txt': 'Save all steps to a file' },
   async run(_args, context) {
     const signal = context.watchSignals();
     const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
@@ -53,33 +53,33 @@ class Presentation {
   async run(): Promise<void> {
     await this.#transactAs('dora', (tx) => ['ann', 'bob'].forEach((name) => tx.set(name, '100')));
     await this.#printStep(
-      `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a cluster of its own; no log has both.`,
+      `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a separate cluster with its own Raft log.`,
     );
     await this.#transactAs('carl', createPayment(10), 2);
-    await this.#printStep(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds his new balance.
-Carl's record on shard A decides whether the money was paid. It says 0 and the lock belongs to transaction 1, so
+    await this.#printStep(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds Bob's new balance.
+Carl's record on shard A holds the number of his last decided transaction, 0. The lock is from transaction 1, so
 the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#readBalance('bob')}.`);
     await this.#transactAs('dora', createPayment(5));
     await this.#printStep(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
 his lock, and pays. If Carl was only paused, he can no longer commit, because his record has changed.`);
     await this.#transactAs('eve', createPayment(20), 3);
     await this.#printStep(
-      `Eve moves 20, and crashes right after her decision to commit. Ann's shard knows it, but Bob's does not yet.`,
+      `Eve moves 20, and crashes right after her decision to commit. Shard A has recorded the decision, but shard B has not.`,
     );
     const balance = await this.#readBalance('bob');
-    await this.#printStep(`It is paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
+    await this.#printStep(`Eve has paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
 applies the write that the lock holds. Bob has ${balance}.`);
     await this.#transactAs('finn', createPayment(1), 2);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
     const pendingBalance = this.#readBalance('bob');
     const timeout = new Promise((resolve) => void setTimeout(resolve, BLOCKED_READ_MS, '… no answer for two seconds'));
-    await this.#printAndWaitForEnter(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
+    await this.#printAndWaitForEnter(`The textbook protocol keeps the decision on one machine. To imitate that, shard A has a single node, which
 goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
 Bob has ${String(await Promise.race([pendingBalance, timeout]))}.`);
     await machine.restart();
     const lateBalance = await pendingBalance;
-    const closingText = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another one would have become
+    const closingText = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another node would have become
 leader after half a second. Replicating the decision keeps two-phase commit from blocking.`;
     await this.#printStep(closingText, true);
   }
@@ -134,7 +134,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       shardBLines[i] ?? '',
     ]);
     const rows = [['SHARD A', 'SHARD B'], ...lines].map(
-      ([left = '', right = '']) => `    ${left.padEnd(COLUMN_CHARS)}${right}`,
+      ([left = '', right = '']) => `    ${left.padEnd(COLUMN_WIDTH)}${right}`,
     );
     await this.#printAndWaitForEnter([text, ...rows.map((row) => row.trimEnd())].join('\n'), isLast);
   }

@@ -10,7 +10,7 @@ export const HONOURED_FLAGS: Options = {
   '--listen-client-urls URLS':
     'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
   '--listen-client-http-urls URLS': 'More client URLs, as for --listen-client-urls',
-  '--advertise-client-urls URLS': 'The client URLs in the member list (default: the one that the client has used)',
+  '--advertise-client-urls URLS': 'The client URLs in the member list (default: the URL that the client connected to)',
   '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
   '--name NAME': 'The name in the member list (default "default")',
   '--cert-file FILE': 'The server certificate for https URLs',
@@ -25,7 +25,7 @@ export const HONOURED_FLAGS: Options = {
 };
 
 /** The ignored flags that take no value, or take one only after `=`. */
-const IGNORED_SWITCHES = `
+const IGNORED_BOOLEAN_FLAGS = `
   compact-hash-check-enabled debug discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing
   enable-grpc-gateway enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2
   force-new-cluster initial-corrupt-check initial-election-tick-advance memory-mlock peer-auto-tls peer-client-cert-auth
@@ -33,7 +33,7 @@ const IGNORED_SWITCHES = `
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
 /** The ignored flags that take a value. limits.ts rejects those for which ignoring the value could make a test misleading. */
-const IGNORED_OPTIONS = `
+const IGNORED_VALUE_FLAGS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
   backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname
   client-cert-file client-crl-file client-key-file compact-hash-check-time compaction-batch-limit compaction-sleep-interval
@@ -52,23 +52,24 @@ const IGNORED_OPTIONS = `
   warning-unary-request-duration`;
 
 const splitWords = (text: string): string[] => text.trim().split(/\s+/);
+/** The syntax of each honoured flag, split into `[name]` for a boolean flag or `[name, placeholder]` for a flag with a value. */
 const honouredFlagWords = Object.keys(HONOURED_FLAGS).map((flagSyntax) => splitWords(flagSyntax.slice(2)));
-const SWITCHES = new Set([
+const BOOLEAN_FLAGS = new Set([
   ...honouredFlagWords.filter(({ length }) => length === 1).flat(),
-  ...splitWords(IGNORED_SWITCHES),
+  ...splitWords(IGNORED_BOOLEAN_FLAGS),
 ]);
-const IGNORED_FLAGS = splitWords(IGNORED_SWITCHES + IGNORED_OPTIONS);
+const IGNORED_FLAGS = splitWords(IGNORED_BOOLEAN_FLAGS + IGNORED_VALUE_FLAGS);
 const KNOWN_FLAGS = [...honouredFlagWords.map(([name = '']) => name), ...IGNORED_FLAGS];
 
 /** Go's flag package exits with this code. */
 const EXIT_BAD_FLAG = 2;
 
-/** A parsed etcd command line. `args` omits switches that are false and flags whose value is empty. */
+/** A parsed etcd command line. `args` omits boolean flags that are false, and flags whose value is empty. */
 export interface EtcdFlags {
   readonly args: Args;
   /** The flags that were given but have no effect. */
   readonly ignoredFlags: readonly string[];
-  /** The `ETCD_*` variables that name no flag. */
+  /** The `ETCD_*` variables that do not correspond to any flag. */
   readonly unknownVariables: readonly string[];
 }
 
@@ -93,7 +94,7 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   // An empty list is an error, because falling back to the default would open a port that the user did not ask for.
   if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '')
     throw new UsageError('Option --listen-client-urls needs a URL');
-  const activeFlags = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
+  const activeFlags = [...values].filter(([name, value]) => value !== (BOOLEAN_FLAGS.has(name) ? 'false' : ''));
   return {
     args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
     ignoredFlags: [...values.keys()].filter((name) => IGNORED_FLAGS.includes(name)).map((name) => `--${name}`),
@@ -109,7 +110,7 @@ function parseCommandLine(argv: readonly string[]): Map<string, string> {
     const [, rawName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
     if (rawName === undefined)
       throw new UsageError(
-        `'${arg}' is not a valid flag. There are no subcommands, and a switch is written as --flag=false`,
+        `'${arg}' is not a valid flag. There are no subcommands, and the value of a boolean flag must follow "=", as in --flag=false`,
       );
     if (rawName === 'help' || rawName === 'h') return new Map([['help', 'true']]);
     const name = normalizeName(rawName);
@@ -119,7 +120,7 @@ function parseCommandLine(argv: readonly string[]): Map<string, string> {
         `flag provided but not defined: -${rawName}. ${suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help'}`,
       );
     }
-    const value = inlineValue ?? (SWITCHES.has(name) ? 'true' : remainingArgs.shift());
+    const value = inlineValue ?? (BOOLEAN_FLAGS.has(name) ? 'true' : remainingArgs.shift());
     if (value === undefined) throw createFlagError(`flag needs an argument: -${rawName}`);
     values.set(name, normalizeValue(name, value));
   }
@@ -133,7 +134,7 @@ function normalizeName(name: string): string {
 
 /** Turns the spellings of Go's `strconv.ParseBool` into `true` and `false`. */
 function normalizeValue(name: string, value: string): string {
-  if (!SWITCHES.has(name)) return value;
+  if (!BOOLEAN_FLAGS.has(name)) return value;
   if (/^(?:1|t|T|true|True|TRUE)$/.test(value)) return 'true';
   if (/^(?:0|f|F|false|False|FALSE)$/.test(value)) return 'false';
   throw createFlagError(`invalid boolean value "${value}" for -${name}: expected true or false`);

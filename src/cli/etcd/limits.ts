@@ -11,14 +11,14 @@ import { UsageError } from '../failure.ts';
 /** A test that sets a smaller quota than this presumably intends to exceed it, so such a quota is rejected. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
 const ONE_PROCESS_REASON = 'the whole cluster runs in this process. Start it once, and give all clients its address';
-const ONLY_CA_REASON = 'client certificates are checked only against --trusted-ca-file';
+const CLIENT_CERT_REASON = 'client certificates are checked only against --trusted-ca-file';
 
 /**
  * Checks the flags, and returns the warnings to log.
  *
  * @throws UsageError for the first flag that is rejected
  */
-export function checkLimits(args: Args): readonly string[] {
+export function checkUnsupportedFlags(args: Args): readonly string[] {
   const readNumber = (name: string): number => args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
   const isBelow = (name: string, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
@@ -32,14 +32,14 @@ export function checkLimits(args: Args): readonly string[] {
     ['discovery-srv', true, ONE_PROCESS_REASON],
     ['discovery-endpoints', true, ONE_PROCESS_REASON],
     ['proxy', args.text('proxy') !== 'off', ONE_PROCESS_REASON],
-    ['client-crl-file', true, ONLY_CA_REASON],
-    ['client-cert-allowed-hostname', true, ONLY_CA_REASON],
+    ['client-crl-file', true, CLIENT_CERT_REASON],
+    ['client-cert-allowed-hostname', true, CLIENT_CERT_REASON],
     ['max-txn-ops', isBelow('max-txn-ops', TXN_OPERATIONS_MAX), operationsReason],
     ['max-request-bytes', isBelow('max-request-bytes', LIMITS.requestBytesMax), bytesReason],
     [
       'quota-backend-bytes',
       isBelow('quota-backend-bytes', QUOTA_BYTES_MIN),
-      'there is no quota. Send "disk n1 full" to /do',
+      'there is no quota. To simulate a full disk, POST "disk n1 full" to /do',
     ],
   ];
   const warningRules: readonly Rule[] = [
@@ -48,7 +48,7 @@ export function checkLimits(args: Args): readonly string[] {
     [
       'auto-compaction-retention',
       args.text('auto-compaction-retention') !== '0',
-      'nothing is compacted on a schedule. Send "compact" to /do',
+      'nothing is compacted on a schedule. To compact, POST "compact" to /do',
     ],
     ['enable-v2', true, 'only the v3 API is served'],
   ];

@@ -25,17 +25,17 @@ export function readListeners(args: Args): TestStoreOptions['listen'] {
     ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
     ...readUrls(args, 'listen-client-http-urls'),
   ];
-  const probes = listSockets(readUrls(args, 'listen-metrics-urls'));
-  if (probes.some(({ scheme }) => scheme === 'https'))
+  const metricsUrls = expandAndDeduplicate(readUrls(args, 'listen-metrics-urls'));
+  if (metricsUrls.some(({ scheme }) => scheme === 'https'))
     throw new UsageError(
-      'Cannot use https in --listen-metrics-urls: use http, or ask an https client URL for /metrics',
+      'Cannot use https in --listen-metrics-urls: use http, or fetch /metrics from an https client URL',
     );
-  // etcd, too, ignores the TLS flags without an https URL.
+  // As in etcd, the TLS flags are ignored unless there is an https URL.
   const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;
-  return listSockets(urls).map(({ scheme, host, port }, i) => ({
+  return expandAndDeduplicate(urls).map(({ scheme, host, port }, i) => ({
     host,
     port,
-    ...omitUndefined({ tls: scheme === 'https' ? tls : undefined, probes: i === 0 ? probes : undefined }),
+    ...omitUndefined({ tls: scheme === 'https' ? tls : undefined, probes: i === 0 ? metricsUrls : undefined }),
   }));
 }
 
@@ -66,7 +66,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
  * Expands the URLs and removes duplicates, so that there is one URL for each socket. For example, `localhost` and `127.0.0.1` may
  * both be given, and name the same socket.
  */
-function listSockets(urls: readonly Url[]): readonly Url[] {
+function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();
   for (const url of urls.flatMap(expandAddress)) {
     const address = formatAddress(url);

@@ -11,7 +11,7 @@ import { formatCommandHelp } from '../help.ts';
 import { formatSafeJson } from '../output.ts';
 import { isTimeStopped, runTestServer } from '../test-server.ts';
 import { type EtcdFlags, HONOURED_FLAGS, parseFlags } from './flags.ts';
-import { checkLimits } from './limits.ts';
+import { checkUnsupportedFlags } from './limits.ts';
 import { readAdvertisedUrls, readListeners } from './listeners.ts';
 
 const HELP: Omit<CliCommand, 'run'> = {
@@ -20,7 +20,7 @@ const HELP: Omit<CliCommand, 'run'> = {
   description: [
     'Stands in for the etcd executable in tests. It runs three nodes behind one address, until SIGINT or SIGTERM. Data stay in memory: nothing is read from --data-dir or written there. POST /do on a client URL controls time and injects faults.',
     "Flags take one or two dashes, and may come from variables such as ETCD_LISTEN_CLIENT_URLS. etcd's other flags (peers, tuning, logging) are accepted, and the log lists them as ignored.",
-    'Rejected are --config-file, discovery, proxies, a cluster of several processes, client checks other than the CA, and values of --max-txn-ops, --max-request-bytes and --quota-backend-bytes that are meant to be exceeded. Higher limits, --auto-compaction-retention and --enable-v2 only cause a warning. The server compacts by itself only when the history exceeds 64 MiB.',
+    'These features are rejected: --config-file, discovery, proxies, a cluster of several processes, and checks of client certificates other than --trusted-ca-file. Low values of --max-txn-ops, --max-request-bytes and --quota-backend-bytes are rejected too, because the server would not enforce them. Higher limits, --auto-compaction-retention and --enable-v2 only cause a warning. The server compacts by itself only when the history exceeds 64 MiB.',
     'Exit codes: 0 stopped by a signal, 1 could not start, 2 unknown or malformed flag.',
   ],
   options: HONOURED_FLAGS,
@@ -57,7 +57,7 @@ function formatVersion(): string {
 }
 
 async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
-  const warnings = checkLimits(args);
+  const warnings = checkUnsupportedFlags(args);
   const listen = readListeners(args);
   const options: TestStoreOptions = {
     nodes: 3,

@@ -1,7 +1,7 @@
 /**
- * Reads a file that `snapshot save` has written, for this store or for an etcd. The file is a bbolt database
- * (storage/bolt-file.ts), followed by its SHA-256. The file `member/snap/db` of an etcd is the same without the SHA-256. A
- * restore needs only the newest version of each key.
+ * Reads a backup that `snapshot save` has written, either from this store or from etcd. The file is a bbolt database
+ * (storage/bolt-file.ts), followed by its SHA-256 checksum. etcd's own database file, `member/snap/db`, has the same format but
+ * no checksum. A restore needs only the newest version of each key.
  */
 // oxlint-disable-next-line no-restricted-imports -- only SHA-256 is used, which is deterministic
 import { createHash } from 'node:crypto';
@@ -22,10 +22,10 @@ import type { ReadProgress } from './report.ts';
 
 const CHUNK_BYTES = 1_048_576;
 const SHA256_BYTES = 32;
-const RECORDS_PER_STEP = 2000;
+const RECORDS_PER_PROGRESS_REPORT = 2000;
 /**
- * The page size of a database is a multiple of this size. If the file size is not a multiple of it, a SHA-256 has been appended.
- * etcd uses the same test.
+ * A bbolt database always has a multiple of this size, so a file of any other size has a SHA-256 checksum appended. etcd detects
+ * the checksum in the same way.
  */
 const SECTOR_BYTES = 512;
 /** With a higher revision, a restored store could soon exceed `Number.MAX_SAFE_INTEGER`. */
@@ -47,8 +47,7 @@ export type ReadableFile = Pick<File, 'size' | 'read'>;
 
 interface SavedLease {
   readonly id: bigint;
-  /** The remaining time of the lease. */
-  readonly ttlMs: number;
+  readonly remainingTtlMs: number;
   /** The time to live that a renewal restores. */
   readonly grantedTtlSeconds: number;
 }
@@ -78,7 +77,8 @@ export interface VerifiedBackup {
 function describeNonBoltFile(file: ReadableFile): string {
   const head = toLatin1(file.read(0, SECTOR_BYTES));
   const [name] = ARCHIVE_FORMATS.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
-  if (name === undefined) return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
+  if (name === undefined)
+    return 'it was not written by `snapshot save`; for a file written by `export`, use `oxide-kv import`';
   return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
@@ -88,7 +88,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
   const reader = new BoltReader(file, path);
   const lacksChecksum = file.size() % SECTOR_BYTES === 0;
   if (!lacksChecksum) yield* verifyHash(file, path);
-  if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not one of etcd');
+  if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not an etcd database');
   const leases = new Map<bigint, SavedLease>();
   for (const record of reader.readBucket('lease')) {
     const lease = parseRecord(parseLease, record, path);
@@ -104,7 +104,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
     // The key is deleted first, so that the map stays in the order of revisions.
     keys.delete(key);
     if (version > 0) keys.set(key, { revision, offset: record.offset, bytes: record.value.length, lease });
-    if (recordCount % RECORDS_PER_STEP === 0) yield { file: path, bytes: 0 };
+    if (recordCount % RECORDS_PER_PROGRESS_REPORT === 0) yield { file: path, bytes: 0 };
   }
   // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore. In a file
   // without a checksum, a missing lease more likely means damage, so the file is rejected.
@@ -183,7 +183,7 @@ function parseLease(record: LocatedKeyValue): SavedLease {
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const effectiveSeconds = remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
-  return { id: convertLeaseId(id), ttlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
+  return { id: convertLeaseId(id), remainingTtlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
 }
 
 function parseRecord<T>(parse: (record: LocatedKeyValue) => T, record: LocatedKeyValue, path: string): T {

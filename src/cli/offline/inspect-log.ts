@@ -64,7 +64,7 @@ export function* inspectLog(
       bytes: parsedSegment.bytes,
       records: parsedSegment.records.length,
       entries: entries.length,
-      ...findRange(entries),
+      ...computeEntryRange(entries),
       tornBytes: parsedSegment.isTorn ? parsedSegment.bytes - parsedSegment.end : 0,
     });
     // If the segment is damaged, `records` holds only the records before the damage.
@@ -76,7 +76,7 @@ export function* inspectLog(
   const report = {
     segments: readState.segments,
     hardState: readState.hasRecords ? hardState : undefined,
-    ...findRange(entries),
+    ...computeEntryRange(entries),
   };
   return { report, replay: readState.replay };
 }
@@ -96,8 +96,11 @@ function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
   return typeof record === 'string' || record.kind === 'restart' ? [] : (record.entries ?? []);
 }
 
-/** Returns the range of indexes and terms. An index may occur twice, since a new leader replaces uncommitted entries. */
-function findRange(entries: readonly Entry[]): EntryRange {
+/**
+ * Returns the range of indexes and terms. The indexes need not be ascending, because a new leader may replace uncommitted
+ * entries.
+ */
+function computeEntryRange(entries: readonly Entry[]): EntryRange {
   const [first] = entries;
   return {
     firstIndex: entries.reduce((lowest, { index }) => Math.min(lowest, index), first?.index ?? 0),

@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX = 65_536;
 const TRAILER_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
 /** This is about as much as {@link SnapshotFile.verify} reads in one step. */
-const STEP_BYTES = 1_048_576;
+const VERIFY_STEP_BYTES = 1_048_576;
 
 /** The reports on the snapshots, and the cluster configuration in the newest snapshot. */
 export interface SnapshotContents {
@@ -97,7 +97,7 @@ function* verifySnapshot(
   let remainingBytes = snapshot.totalBytes;
   for (;;) {
     const result = findings.tryRead(name, () => snapshot.verify());
-    const stepBytes = Math.min(remainingBytes, STEP_BYTES);
+    const stepBytes = Math.min(remainingBytes, VERIFY_STEP_BYTES);
     remainingBytes -= stepBytes;
     if (stepBytes > 0) yield { file: name, bytes: stepBytes };
     if (result?.kind === 'inProgress') continue;
@@ -127,7 +127,7 @@ function readSummary(
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
     // With `verify`, the verification has already reported the reason.
-    if (!options.verify) options.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
+    if (!options.verify) options.findings.add(name, 'damaged', 'its header or trailer line is invalid');
     return undefined;
   }
   const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;

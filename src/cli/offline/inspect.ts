@@ -55,13 +55,15 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
   const identity = findings.tryRead('node.json', () => readIdentity(fs, path));
-  // The log of a witness node, or of a newer format, has records that this version would mistake for damage.
+  // An unreadable `node.json` may belong to a newer format or to a witness node, which this version does not support. Findings in
+  // the log are then ignored, because unknown records would look like damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
-  if (damage !== undefined) findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
+  if (damage !== undefined)
+    findings.add('damage.json', 'damaged', `the node will move the damaged data aside when it next starts: ${damage}`);
   const corruptionAlarm = findings.tryRead('contradiction.json', () => readCorruptionAlarm(fs, path));
   if (corruptionAlarm !== undefined)
     findings.add('contradiction.json', 'damaged', `the node refuses to start with this directory: ${corruptionAlarm}`);

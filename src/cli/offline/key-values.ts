@@ -35,7 +35,8 @@ export interface StoredKeyValues {
 /**
  * Opens a data directory to read the keys that begin with `prefix`, a latin-1 string.
  *
- * @throws CorruptionError when the checkpoint is damaged, StorageError when checkpoint and log are unreadable or do not match
+ * @throws CorruptionError if the checkpoint is damaged
+ * @throws StorageError if the checkpoint or the log is unreadable, or if there is a gap between them
  */
 export function openKeyValues(options: {
   readonly fs?: FileSystem;

@@ -1,7 +1,7 @@
 /** Defines the report on a data directory. It is plain data, which is printed as text or as JSON. */
 import type { EngineKind } from '../../storage/version-engine.ts';
 
-/** A problem that keeps a node from starting, or would lose data. */
+/** A problem that prevents a node from starting, or that would cause data loss. */
 export interface Finding {
   /** The file or directory, relative to the data directory. */
   readonly file: string;
@@ -24,7 +24,7 @@ export interface SegmentReport extends EntryRange {
   readonly bytes: number;
   readonly records: number;
   readonly entries: number;
-  /** The size of the torn write at the end, which the next start truncates. */
+  /** The size of the torn write at the end of the segment. The node truncates it when it next starts. */
   readonly tornBytes: number;
 }
 
@@ -95,7 +95,7 @@ export interface NodeReport {
   readonly log: LogReport | undefined;
   readonly snapshots: readonly SnapshotReport[];
   readonly tree: TreeReport | undefined;
-  /** The incomplete or unreferenced files that the next start removes. */
+  /** The incomplete or unreferenced files, which the node removes when it next starts. */
   readonly leftovers: readonly string[];
   readonly files: number;
   readonly bytes: number;

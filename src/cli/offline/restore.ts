@@ -21,9 +21,9 @@ import type { ReadProgress } from './report.ts';
 
 /** The term of the checkpoint, lower than that of any election. */
 const CHECKPOINT_TERM = 1;
-const KEYS_PER_STEP = 500;
+const KEYS_PER_PROGRESS_REPORT = 500;
 
-/** The time at which the revision of a restored store would be 0: 2025-01-01T00:00:00Z. See {@link computeRestoreRevision}. */
+/** The time from which {@link computeRestoreRevision} counts revisions: 2025-01-01T00:00:00Z. */
 const REVISION_EPOCH_MS = 1_735_689_600_000;
 /**
  * The first revision of a restored store is computed from the time of the restore, at a rate of 100,000 revisions a second. No
@@ -31,10 +31,10 @@ const REVISION_EPOCH_MS = 1_735_689_600_000;
  */
 const REVISIONS_PER_MS = 100;
 /**
- * The number of revisions to skip if the snapshot's revision is higher than the one computed from the time. It normally exceeds
- * the number of writes that the old store has made since the snapshot.
+ * The number of revisions to skip if the backup's revision is higher than the one computed from the time. It normally exceeds the
+ * number of writes that the old store has made since the backup.
  */
-const REVISIONS_SKIPPED = 1_000_000_000;
+const REVISION_BUMP = 1_000_000_000;
 
 /**
  * Derives the first revision of a restored store from the time of the restore. The result grows faster with time than the
@@ -42,15 +42,15 @@ const REVISIONS_SKIPPED = 1_000_000_000;
  * fencing tokens of locks keep increasing, and a watch that resumes from a revision of the old store is rejected. The revision
  * has at most 14 digits, because Lua clients round longer numbers.
  *
- * @param savedRevision the revision of the snapshot
+ * @param backupRevision the revision of the backup
  * @param epochMs the time of the restore
  */
-export function computeRestoreRevision(savedRevision: number, epochMs: number): number {
+export function computeRestoreRevision(backupRevision: number, epochMs: number): number {
   const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
   const clockRevision = elapsedMs * REVISIONS_PER_MS;
-  // The snapshot's revision is higher than `clockRevision` if the clock is wrong, or if the snapshot comes from an etcd whose
+  // The backup's revision is higher than `clockRevision` if the clock is wrong, or if the backup comes from an etcd whose
   // revision was bumped. `elapsedMs` is added even then, so that a later restore of the same file begins at a higher revision.
-  return clockRevision > savedRevision ? clockRevision : savedRevision + REVISIONS_SKIPPED + elapsedMs;
+  return clockRevision > backupRevision ? clockRevision : backupRevision + REVISION_BUMP + elapsedMs;
 }
 
 /** A node of the new cluster. */
@@ -74,10 +74,11 @@ export class BackupRestorer {
   readonly #fs: FileSystem;
   readonly #file: ReadableFile & { close(): void };
   readonly #path: string;
-  #snapshot: VerifiedBackup | undefined;
+  #backup: VerifiedBackup | undefined;
 
   /**
-   * @param bytes the contents of a file that can be read only once, such as a pipe
+   * @param bytes the contents of the backup, if the caller has already read them because `path` can be read only once, like a
+   * pipe
    * @throws StorageError if the file cannot be opened
    */
   constructor(path: string, fs: FileSystem = new NodeFileSystem(), bytes?: Uint8Array) {
@@ -95,9 +96,9 @@ export class BackupRestorer {
       readonly leases: number;
     }
   > {
-    const snapshot = yield* verifyEtcdBackup(this.#file, this.#path);
-    this.#snapshot = snapshot;
-    const { revision, keys, leases, hadUsers, lacksChecksum } = snapshot;
+    const backup = yield* verifyEtcdBackup(this.#file, this.#path);
+    this.#backup = backup;
+    const { revision, keys, leases, hadUsers, lacksChecksum } = backup;
     return {
       revision,
       keys: keys.length,
@@ -108,15 +109,15 @@ export class BackupRestorer {
 
   /** Creates the data directory of a node. A failure leaves the directory incomplete. */
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
-    const snapshot = this.#snapshot;
-    assert(snapshot !== undefined, 'Expected verify() to be called before restore()');
+    const backup = this.#backup;
+    assert(backup !== undefined, 'Expected verify() to be called before restore()');
     const { directory: path, nodeId, cluster, engine, newIncarnation: createIncarnation } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
     openDataDirectory({ fs, path, cluster, nodeId, engine, createIncarnation });
     const store = openStore({ fs, directory: path, choice: { kind: engine } });
     try {
-      yield* this.#populateStore(store, snapshot, target);
+      yield* this.#populateStore(store, backup, target);
     } finally {
       store.close();
     }
@@ -128,20 +129,20 @@ export class BackupRestorer {
 
   *#populateStore(
     store: CheckpointStore,
-    snapshot: VerifiedBackup,
+    backup: VerifiedBackup,
     target: RestoreTarget,
   ): Generator<ReadProgress, void> {
     const config = toPlainConfig(bootstrapConfig(target.initialMembers));
-    const stateCounters = new StateCounters(snapshot);
+    const stateBuilder = new RestoredStateBuilder(backup);
     let index = 1;
     let bytesSinceReport = 0;
-    for (const [keyIndex, location] of snapshot.keys.entries()) {
-      const version = { ...snapshot.readVersion(location), sub: stateCounters.nextSubRevision(location) };
+    for (const [keyIndex, location] of backup.keys.entries()) {
+      const version = { ...backup.readVersion(location), sub: stateBuilder.nextSubRevision(location) };
       store.engine.put(version);
-      stateCounters.add(version.key, version.value.length, version.lease);
-      stateCounters.hash.addVersion(version);
+      stateBuilder.add(version.key, version.value.length, version.lease);
+      stateBuilder.hash.addVersion(version);
       bytesSinceReport += location.bytes;
-      if ((keyIndex + 1) % KEYS_PER_STEP > 0) continue;
+      if ((keyIndex + 1) % KEYS_PER_PROGRESS_REPORT > 0) continue;
       if (store.isCheckpointDue) {
         writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, []);
         index += 1;
@@ -150,8 +151,8 @@ export class BackupRestorer {
       yield { file: target.directory, bytes: bytesSinceReport };
       bytesSinceReport = 0;
     }
-    const lines = stateCounters.buildStateLines(computeRestoreRevision(snapshot.revision, target.epochMs));
-    // A trial restore detects a state that the node would reject when it starts.
+    const lines = stateBuilder.buildStateLines(computeRestoreRevision(backup.revision, target.epochMs));
+    // Loading the state into a throwaway state machine detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
     writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, lines);
     yield { file: target.directory, bytes: bytesSinceReport };
@@ -172,18 +173,18 @@ function writeCheckpoint(store: CheckpointStore, meta: SnapshotFields, state: re
 }
 
 /** Accumulates the counters and leases that a state machine would have after storing the restored versions. */
-class StateCounters {
+class RestoredStateBuilder {
   readonly hash = new SetHash();
-  readonly #snapshot: VerifiedBackup;
+  readonly #backup: VerifiedBackup;
   readonly #keysByLease = new Map<bigint, Set<string>>();
   #keyCount = 0;
   #bytes = 0;
   #revision = 0;
   #subRevision = 0;
 
-  constructor(snapshot: VerifiedBackup) {
-    this.#snapshot = snapshot;
-    for (const id of snapshot.leases.keys()) this.#keysByLease.set(id, new Set());
+  constructor(backup: VerifiedBackup) {
+    this.#backup = backup;
+    for (const id of backup.leases.keys()) this.#keysByLease.set(id, new Set());
   }
 
   /** Returns the sub-revision of the next key, which is its position within its revision. */
@@ -202,17 +203,20 @@ class StateCounters {
   }
 
   /**
-   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time to live. A lease that is missing from the
-   * snapshot was revoked while the snapshot was being saved, so it expires at once.
+   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time to live. A lease that is missing from
+   * the backup was revoked while the backup was being saved, so it expires at once.
    */
   buildStateLines(revision: number): readonly string[] {
-    const { leases } = this.#snapshot;
+    const { leases } = this.#backup;
     const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.toHex() };
     // The store counts as compacted up to its first revision, because a backup contains no history.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
-      const { ttlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? { ttlMs: 1, grantedTtlSeconds: 1 };
+      const { remainingTtlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? {
+        remainingTtlMs: 1,
+        grantedTtlSeconds: 1,
+      };
       const keys = this.#keysByLease.get(id) ?? new Set<string>();
       lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
     }
