@@ -134,7 +134,7 @@ class BackupConnection {
     const messages: Uint8Array[] = [];
     const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
     let rejection: CallFailure | undefined;
-    const stream = calls.open(SNAPSHOT_PATH, {
+    const stream = calls.openStream(SNAPSHOT_PATH, {
       onHeaders: (fields) => (rejection ??= parseFailure(fields)),
       onData: (chunk) => {
         chunks.push(chunk);

@@ -48,7 +48,7 @@ export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Prom
 /** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
 export function iterateAbortable<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
   const signal = getValueAtPath(options, 'signal');
-  // A `signal` option of another type needs no check here, because the function that created the iterator rejects it.
+  // An invalid `signal` is not reported here, because the function that created `items` validates its own options.
   if (!isAbortSignal(signal)) return items;
   const next = async (): Promise<IteratorResult<T, unknown>> => {
     try {

@@ -97,7 +97,7 @@ export interface LockOptions {
  * A client of the store, from `connect()` or `cluster.client()`. Writes are applied exactly once, and reads are linearizable. The
  * client finds the leader and retries by itself.
  *
- * Every method may fail with an {@link OxideError} that has one of these codes. Only `unknown` leaves the outcome open; after all
+ * Every method may fail with an {@link OxideError} that has one of these codes. After `unknown`, the call may have taken effect. After all
  * others, the call certainly had no effect.
  *
  * - `bad_request`: an argument or option is invalid.
@@ -149,7 +149,7 @@ export interface ClusterClient {
   delete(key: Data): Promise<boolean>;
   /**
    * Deletes all keys with this prefix; '' deletes every key. The deletion is atomic up to the limits of one request (200,000
-   * keys, 64 MiB of keys, 1 GiB with their values). More than that is deleted in batches, in key order.
+   * keys, 64 MiB of keys, or 1 GiB of keys and values). A larger range is deleted in batches, in key order.
    *
    * @returns the number of deleted keys
    * @throws OxideError `unknown` if a batch fails after some keys were deleted
@@ -182,7 +182,7 @@ export interface ClusterClient {
    * when nodes and connections fail. The watch sees every write that this client makes after the call, and ends when the client
    * is closed.
    *
-   * @throws OxideError `unavailable` when changes not yet reported were compacted, or `after` is a revision of another store. If `after`
+   * @throws OxideError `unavailable` if unreported changes were compacted, or if `after` is from another store. If `after`
    * is 0 or absent, the same error is thrown when the store is unreachable at the start
    * @example
    * for await (const { key, value } of client.watch('config/', { after: 0 })) {
@@ -221,11 +221,11 @@ export interface ClusterClient {
   /**
    * Calls `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
    * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
-   * `run` must await all its work: if that work uses a client after the lock is released, a process warning is emitted.
+   * `run` must await everything it starts. Code that still uses a client after the release causes a process warning.
    *
    * @returns the result of `run`
-   * @throws OxideError `bad_request` when `run` requests the same lock again (locks are not reentrant), or when `name` is an
-   * ordinary key
+   * @throws OxideError `bad_request` when `run` requests the same lock again (locks are not reentrant), or when a key `name`
+   * already exists and is not a lock
    * @example
    * await client.lock('locks/report', async (signal, token, store) => {
    *   const response = await fetch('https://example.com/report', { signal });
@@ -275,7 +275,7 @@ export interface LogClient extends ClusterClient {
 export type LockCallback<T> = (signal: AbortSignal, token: number, store: FencedClient) => T | Promise<T>;
 
 /**
- * The client that a lock's callback gets. Each write also checks the lock's key, which counts towards the key limit of a
- * transaction.
+ * The client that is passed to a lock's callback. Each write also checks that the lock is still held. In a transaction, that
+ * check counts as one of the 128 keys that may be read.
  */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

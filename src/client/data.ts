@@ -37,7 +37,7 @@ export function buildCasOperation(
 export function decodeTextValue(value: Uint8Array): string {
   const text = decodeUtf8(value);
   if (text !== undefined) return text;
-  throw new OxideError('bad_request', 'The value is not UTF-8 text: get() gives its bytes');
+  throw new OxideError('bad_request', 'The value is not UTF-8 text: use get() to read it as bytes');
 }
 
 /**
@@ -70,14 +70,15 @@ function describeInvalidData(data: unknown): string {
   if (data === undefined) return 'missing: text or a Uint8Array is expected';
   if (data === null) return 'null: text or a Uint8Array is expected, and delete() removes a key';
   if (typeof data === 'number' || typeof data === 'bigint' || typeof data === 'boolean')
-    return `a ${typeof data}: write String(${data}), and it comes back as text`;
+    return `a ${typeof data}: pass String(${data}) instead; reads will return that string`;
   const typeText = typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
-  if (ArrayBuffer.isView(data)) return `${typeText}: write new Uint8Array(it.buffer, it.byteOffset, it.byteLength)`;
+  if (ArrayBuffer.isView(data))
+    return `${typeText}: pass new Uint8Array(value.buffer, value.byteOffset, value.byteLength) instead`;
   return `${typeText}: ${CONVERSION_HINTS.get(tag) ?? 'text or a Uint8Array is expected'}`;
 }
 
-const JSON_HINT = 'write JSON.stringify(it), and it comes back as text';
-const ENTRIES_JSON_HINT = 'write JSON.stringify([...it]), and it comes back as text';
+const JSON_HINT = 'pass JSON.stringify(value) instead; reads will return that string';
+const ENTRIES_JSON_HINT = 'pass JSON.stringify([...value]) instead; reads will return that string';
 
 /** Advice on how to convert each type of object. JSON is not suggested for other types, because it would lose their contents. */
 const CONVERSION_HINTS: ReadonlyMap<string, string> = new Map([
@@ -85,9 +86,9 @@ const CONVERSION_HINTS: ReadonlyMap<string, string> = new Map([
   ['Array', JSON_HINT],
   ['Map', ENTRIES_JSON_HINT],
   ['Set', ENTRIES_JSON_HINT],
-  ['Date', 'write it.toISOString()'],
+  ['Date', 'pass value.toISOString() instead'],
   ['Promise', 'await it first'],
-  ['ArrayBuffer', 'write new Uint8Array(it)'],
-  ['SharedArrayBuffer', 'write new Uint8Array(it)'],
-  ['Blob', 'write new Uint8Array(await it.arrayBuffer())'],
+  ['ArrayBuffer', 'pass new Uint8Array(value) instead'],
+  ['SharedArrayBuffer', 'pass new Uint8Array(value) instead'],
+  ['Blob', 'pass new Uint8Array(await value.arrayBuffer()) instead'],
 ]);

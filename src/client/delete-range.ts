@@ -34,7 +34,7 @@ export async function deleteInBatches(
     }
   } catch (error) {
     if (deletedCount === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;
-    const message = `Only the first ${deletedCount} keys were deleted; repeat the call for the others: ${error.message}`;
+    const message = `Only the first ${deletedCount} keys were deleted; repeat the call to delete the rest: ${error.message}`;
     throw new OxideError('unknown', message, { cause: error });
   }
 }

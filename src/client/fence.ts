@@ -19,20 +19,20 @@ export function fenceWrites(
   markLockLost: () => OxideError,
 ): RequestSender {
   return {
-    sendRequest: (build, read, options) => sender.sendRequest(build, read, options),
+    sendRequest: (buildRequest, parseResponse, options) => sender.sendRequest(buildRequest, parseResponse, options),
     abandon: (owner) => sender.abandon(owner),
     get isClosed() {
       return sender.isClosed;
     },
-    write: (build, read) =>
+    write: (buildOperation, parseResponse) =>
       sender.write(
-        () => ({ kind: 'txn', compares: [lockCompare], success: [toTxnStep(build())], failure: [] }),
+        () => ({ kind: 'txn', compares: [lockCompare], success: [toTxnStep(buildOperation())], failure: [] }),
         (response) => {
-          if (response.result.kind !== 'txn') return read(response);
+          if (response.result.kind !== 'txn') return parseResponse(response);
           if (!response.result.succeeded) throw markLockLost();
           const [result] = response.result.responses;
           if (result === undefined || result.kind === 'range') throw new OxideError('unknown', 'The response is empty');
-          return read({ ...response, result });
+          return parseResponse({ ...response, result });
         },
       ),
   };

@@ -16,7 +16,7 @@ import { type ConnectionOptions, WrongProtocolError, ResponseTimeoutError } from
  * anything.
  */
 const NO_RESPONSE_MESSAGE =
-  'it closed the connection without a response: is it the port for clients, and does it want TLS (ca)?';
+  'it closed the connection without a response: check that this is the client port, and set "ca" if the node requires TLS';
 /**
  * A node that rejects the client's certificate also closes the connection without a response. The client sees no TLS error,
  * because its side of the handshake is already complete by then.
@@ -138,7 +138,7 @@ export class GrpcSocket {
     );
   }
 
-  #armTimeout(problem: string): void {
+  #armTimeout(timeoutMessage: string): void {
     this.stopTimeout();
     const timeoutMs = this.#responseTimeoutMs;
     const timer = setTimeout(() => {
@@ -146,8 +146,8 @@ export class GrpcSocket {
       // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads input.
       setImmediate(() => {
         if (this.#timeoutTimer !== timer) return;
-        if (this.#socket.bytesRead > bytesRead) this.#armTimeout(problem);
-        else this.close(new ResponseTimeoutError(`${problem} within ${timeoutMs} ms`));
+        if (this.#socket.bytesRead > bytesRead) this.#armTimeout(timeoutMessage);
+        else this.close(new ResponseTimeoutError(`${timeoutMessage} within ${timeoutMs} ms`));
       });
     }, timeoutMs);
     this.#timeoutTimer = timer;

@@ -1,6 +1,6 @@
 /**
- * Queues the transactions of one client that touch the same keys: otherwise each commit would make all others retry. The queue is
- * an optimization, not a lock: the store still detects every conflict, also with other clients.
+ * Serializes the transactions of one client that touch the same keys, because otherwise each commit would force all the others to
+ * retry. This is only an optimization. The store still detects every conflict, including conflicts with other clients.
  */
 import type { Clock } from './clock.ts';
 

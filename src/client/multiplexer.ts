@@ -122,7 +122,9 @@ export class StreamMultiplexer {
     }
   }
 
-  /** Batches the watch items of one tick, because thousands of watches may move to another node at once. */
+  /**
+   * Queues an item and sends it in a batch with the others of this tick. Thousands of watches may move to another node at once.
+   */
   #sendSoon(item: ClientItem): void {
     this.#queuedItems.push(item);
     if (this.#isFlushScheduled) return;

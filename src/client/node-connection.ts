@@ -39,7 +39,7 @@ export interface ConnectionOptions {
   readonly onClosed: (reason: Error) => void;
 }
 
-export type OpenConnection = (options: ConnectionOptions) => NodeConnection;
+export type ConnectionFactory = (options: ConnectionOptions) => NodeConnection;
 
 /** The server at this address is another program, or a version that this client does not understand. Waiting does not help. */
 export class WrongProtocolError extends Error {}

@@ -24,7 +24,7 @@ export class PortTransport implements ClientTransport {
   readonly #nodePorts: Map<NodeId, NodePort> = new Map();
   #listener: ClientTransportListener | undefined;
   #leader: NodeId = 0;
-  /** Set once no request can be served any more. */
+  /** The error with which all further requests fail. It is set when the client is closed or its pinned node is removed. */
   #closedError: ErrorReply | undefined;
 
   /** @param pinnedNode the node that gets all requests, or 0 to follow the leader */
@@ -53,7 +53,7 @@ export class PortTransport implements ClientTransport {
     nodePort.multiplexer.send(attempts);
   }
 
-  forget(id: number): boolean {
+  abandon(id: number): boolean {
     for (const { multiplexer } of this.#nodePorts.values()) if (multiplexer.forget(id)) return true;
     return false;
   }

@@ -21,7 +21,7 @@ import type {
 import {
   WrongProtocolError,
   type NodeConnection,
-  type OpenConnection,
+  type ConnectionFactory,
   ResponseTimeoutError,
 } from './node-connection.ts';
 import { type StatusDocument, getClusterName, describeClusterMismatch, parseStatusMembers } from './status-document.ts';
@@ -45,7 +45,9 @@ const IN_FLIGHT_MAX = 256;
 const OPEN_RETRY_DELAY_MS = 100;
 /** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
 const PROBE_GRACE_MS = 100;
-/** The interval between refreshes of the member list doubles each time, and is reset after a failure. */
+/**
+ * The bounds of the interval between refreshes of the member list. It doubles after each refresh, and is reset after a failure.
+ */
 const REFRESH_MS_MIN = 500;
 const REFRESH_MS_MAX = 8000;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
@@ -71,9 +73,9 @@ export class RemoteTransport implements ClientTransport {
   #redirectCount = 0;
   readonly #timeoutMs: number;
   readonly #certificates: Certificates | undefined;
-  readonly #openConnection: OpenConnection;
+  readonly #openConnection: ConnectionFactory;
   #responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
-  #refreshMs = REFRESH_MS_MIN;
+  #refreshIntervalMs = REFRESH_MS_MIN;
   #refreshTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
@@ -91,7 +93,7 @@ export class RemoteTransport implements ClientTransport {
     endpoints: readonly string[],
     timeoutMs: number,
     certificates?: Certificates,
-    openConnection: OpenConnection = (options) => new GrpcConnection(options),
+    openConnection: ConnectionFactory = (options) => new GrpcConnection(options),
   ) {
     this.#openConnection = openConnection;
     this.#initialEndpoints = [...new Set(endpoints)];
@@ -102,9 +104,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader. Such a node is preferred because a node that has just started
-   * does not know the members until it hears from the leader. After `waitMs`, any node is accepted. If `waitMs` is 0, each
-   * endpoint is tried once. A second call has no effect.
+   * Connects to the first endpoint whose node knows the leader. Other nodes may have just started, and do not know the members
+   * until they hear from the leader. After `waitMs`, any node is accepted. If `waitMs` is 0, each endpoint is tried once. A
+   * second call has no effect.
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
@@ -167,7 +169,7 @@ export class RemoteTransport implements ClientTransport {
   #interpretProbe(endpoint: string, outcome: AttemptOutcome): ProbeResult {
     if (outcome.kind !== 'responded') return { endpoint, failure: outcome.cause };
     const { response } = outcome;
-    // A node rejects this request only if it requires TLS.
+    // A node responds to a status request with `bad_request` only if it requires TLS and the client has not used it.
     if (response.kind === 'error' && response.code === 'bad_request')
       return { endpoint, failure: new TlsError(response.message) };
     if (response.kind !== 'document') return { endpoint, status: {} };
@@ -193,7 +195,7 @@ export class RemoteTransport implements ClientTransport {
     this.#getConnection(this.#target).send(attempts);
   }
 
-  forget(id: number): boolean {
+  abandon(id: number): boolean {
     // At most one connection has the request.
     return [...this.#connections.values()].some((connection) => connection.forget(id));
   }
@@ -221,7 +223,7 @@ export class RemoteTransport implements ClientTransport {
   #scheduleRefresh(ms: number): void {
     clearTimeout(this.#refreshTimer);
     if (this.#isClosed) return;
-    this.#refreshMs = ms;
+    this.#refreshIntervalMs = ms;
     this.#refreshTimer = setTimeout(() => {
       // A watch may have no events for a long time, so only the response to another request shows that its node is alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections))
@@ -272,7 +274,7 @@ export class RemoteTransport implements ClientTransport {
    */
   #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
     if (this.#target !== endpoint) return false;
-    if (this.#refreshMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
+    if (this.#refreshIntervalMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
     const { leader } = outcome.kind === 'responded' && outcome.response.kind === 'error' ? outcome.response : {};
     const hint = leader && resolveReportedAddress(endpoint, leader.client);
     if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {

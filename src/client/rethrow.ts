@@ -14,11 +14,11 @@ const CLIENT_FRAMES_MAX = 20;
  */
 export function rethrow(error: unknown): Promise<never> {
   if (!(error instanceof OxideError)) return Promise.reject(error);
-  return throwToCaller(new OxideError(error.code, error.message, 'cause' in error ? { cause: error.cause } : {}));
+  return rethrowWithoutCopy(new OxideError(error.code, error.message, 'cause' in error ? { cause: error.cause } : {}));
 }
 
-/** Works like {@link rethrow} for an error that has only one caller, and so does not copy it. */
-export async function throwToCaller(failure: unknown): Promise<never> {
+/** Works like {@link rethrow}, but does not copy the error. Use it for an error that only one caller receives. */
+export async function rethrowWithoutCopy(failure: unknown): Promise<never> {
   // V8's async stack trace includes the caller only after the caller's promise is chained to this function's promise, which takes
   // two microtasks.
   await Promise.resolve();
@@ -26,7 +26,7 @@ export async function throwToCaller(failure: unknown): Promise<never> {
   const { stackTraceLimit } = Error;
   // Unlike an assignment, this does not throw in a program that has frozen its built-in objects.
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit + CLIENT_FRAMES_MAX);
-  if (failure instanceof Error) Error.captureStackTrace(failure, throwToCaller);
+  if (failure instanceof Error) Error.captureStackTrace(failure, rethrowWithoutCopy);
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   throw failure;
 }

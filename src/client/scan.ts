@@ -23,7 +23,7 @@ export interface StorePage {
 
 /** The part of a scan that reads one cluster. */
 export interface StoreScan {
-  /** Lets the caller query the same cluster for the leases of the keys. */
+  /** The cluster that the pages come from. The caller can query it for the leases of the scanned keys. */
   readonly store: { readonly query: RunQuery };
   readonly pages: AsyncGenerator<StorePage, void>;
 }

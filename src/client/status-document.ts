@@ -1,4 +1,4 @@
-/** A node's status as its server sends it. */
+/** Reads the JSON document in which a node reports its status. */
 import { isObject } from '../lib/validate.ts';
 import type { MemberStatus } from '../net/protocol.ts';
 

@@ -1,6 +1,6 @@
 /**
- * Delivers the changes in a key range to one reader. When the underlying watch ends, because a node stops or loses leadership or
- * a connection breaks, a new watch resumes after the last changes that were read. No change is missed or repeated.
+ * Delivers the changes in a key range to one reader. The underlying watch ends if its node stops, loses leadership or is
+ * disconnected. A new watch then resumes after the last changes that were read, so no change is missed or repeated.
  */
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -59,7 +59,8 @@ export class Subscription {
         const error = new OxideError(event.code, event.message);
         if (!isTransientError(error)) throw error;
         this.#watch = undefined;
-        // A watch that had started is reopened without delay, because the store might compact the next changes meanwhile.
+        // If the watch had already started, it is reopened at once, because the store might compact the unread changes during a
+        // delay.
         if (!hasWatchStarted) await sleepFor(this.#options.clock, RETRY_DELAY_MS);
       }
       hasWatchStarted = event?.kind === 'started';

@@ -1,9 +1,9 @@
 /**
  * Transactions with optimistic concurrency control (Kung and Robinson, 1981). Writes are buffered until the transaction's
- * function returns, and are committed together if nothing that was read has changed. Otherwise the function runs again, queued
- * behind this client's other retries on the same keys.
+ * function returns, and are committed together if nothing that was read has changed. Otherwise the function runs again. Retries
+ * of one client that use the same keys run one at a time.
  *
- * This file has the code that all transactions share, and the view for a transaction on one cluster. Transactions on several
+ * This file has the code that all transactions share, and the {@link StoreView} of a single cluster. Transactions on several
  * clusters are in sharding/two-phase.ts.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
@@ -44,7 +44,7 @@ export interface TransactionHost {
 
 /** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */
 export interface ReadWriteSet {
-  /** The revision at which each key that was read was last modified, or 0 for an absent key. */
+  /** Maps each key that was read to its modification revision, or to 0 if the key was absent. */
   readonly reads: ReadonlyMap<string, number>;
   /** The revision at which each prefix was first scanned. */
   readonly prefixes: ReadonlyMap<string, number>;
@@ -55,7 +55,7 @@ export interface ReadWriteSet {
 /** The store as one attempt sees it. */
 export interface StoreView {
   /** Whether the first read has pinned the revision, so that further reads do not see later writes. */
-  readonly isRevisionFixed: boolean;
+  readonly isRevisionPinned: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
   readonly checkRange?: (range: KeyRange) => void;
   readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'keyValues'>>;
@@ -89,11 +89,11 @@ export function createSnapshotView(host: TransactionHost): StoreView {
     return { ...result, revision };
   };
   return {
-    get isRevisionFixed() {
+    get isRevisionPinned() {
       return firstRead !== undefined;
     },
     read: (range) => {
-      // Concurrent reads wait for the first one, which fixes their revision.
+      // Concurrent reads wait for the first one, which pins the revision for all of them.
       const result = firstRead?.then(() => readRange(range)) ?? readRange(range);
       firstRead ??= result;
       return result;
@@ -106,7 +106,7 @@ export function createSnapshotView(host: TransactionHost): StoreView {
         compares.push(compareUnchangedSince(createPrefixRange(prefix), readRevision));
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
-        const message = `A transaction reads ${compares.length} keys and writes ${success.length}, at most ${TXN_OPERATIONS_MAX} of each`;
+        const message = `The transaction reads ${compares.length} keys and writes ${success.length}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;
         throw new OxideError('too_large', message);
       }
       const result = await host.executeOperation({ kind: 'txn', compares, success, failure: [] });
@@ -117,7 +117,7 @@ export function createSnapshotView(host: TransactionHost): StoreView {
   };
 }
 
-/** The promise of a read. It records whether it was awaited, to detect a program that mistakes the promise for the value. */
+/** The promise of a read. It records whether it was awaited, so that a forgotten `await` can be reported. */
 class TrackedRead<T> extends Promise<T> {
   /** The key or prefix, as it was passed. */
   keyOrPrefix: Data = '';
@@ -152,7 +152,10 @@ export class TransactionAttempt implements Transaction {
   readonly #outsideWrites: KeyRange[] = [];
   #isEnded = false;
 
-  /** @param queues the client's per-key queues, which also identify that client */
+  /**
+   * @param queues the client's per-key queues. Each client has one instance, so comparing them shows whether two clients are the
+   * same
+   */
   constructor(view: StoreView, queues: KeyQueues) {
     this.#view = view;
     this.#queues = queues;
@@ -192,7 +195,7 @@ export class TransactionAttempt implements Transaction {
     if (this.#isEnded || queues !== this.#queues) return;
     for (const key of this.#reads.keys()) checkDisjoint(createSingleKeyRange(key), range);
     for (const prefix of this.#prefixes.keys()) checkDisjoint(createPrefixRange(prefix), range);
-    if (this.#view.isRevisionFixed) this.#outsideWrites.push(range);
+    if (this.#view.isRevisionPinned) this.#outsideWrites.push(range);
   }
 
   /** Validates a key or prefix, and checks that the attempt has not ended. */
@@ -292,7 +295,7 @@ export class TransactionAttempt implements Transaction {
     if (!INTEGER_PATTERN.test(text ?? '0') || !Number.isSafeInteger(sum))
       throw new OxideError(
         'bad_request',
-        `Cannot add ${delta} to ${describeValue(text ?? '0')}: both and the sum must be whole numbers below 2^53`,
+        `Cannot add ${delta} to ${describeValue(text ?? '0')}: both operands and the sum must be whole numbers below 2^53`,
       );
     this.put({ ...createPut(key, String(sum)), ignoreLease: text !== undefined });
     return sum;
@@ -344,8 +347,8 @@ export class TransactionAttempt implements Transaction {
 }
 
 /**
- * The transaction attempts in whose async context the current code runs. Only retries are tracked, so that first attempts stay
- * cheap.
+ * The transaction attempts in whose async context the current code runs, which {@link checkNoSelfConflict} checks. First attempts
+ * are not recorded, to keep them cheap. A transaction that conflicts with itself is detected on its retry.
  */
 const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly TransactionAttempt[]>();
 
@@ -365,12 +368,12 @@ export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange)
 function checkDisjoint(readRange: KeyRange, writtenRange: KeyRange): void {
   if (!contains(readRange, writtenRange.start) && !contains(writtenRange, readRange.start)) return;
   const key = describeValue(decodeUtf8Lossy(fromLatin1(readRange.start)));
-  const message = `A transaction that reads ${key} cannot commit if its function also writes it through the client: use the transaction's own methods`;
+  const message = `A transaction that reads ${key} cannot commit if its function also writes that key directly through the client: use the transaction's own methods`;
   throw new OxideError('bad_request', message);
 }
 
 /** Validates the arguments of `increment()`, and returns the transaction function that increments the key. */
-export function prepareIncrement(
+export function createIncrementFunction(
   key: Data,
   delta: number,
   options?: NoOptions,
@@ -412,7 +415,8 @@ export async function runTransaction<T>(
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const transaction = new TransactionAttempt(createView(attempt), queues);
       const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore() ?? [];
-      // Retries are tracked, because the function itself may have caused the conflict by writing through the client.
+      // The function may have caused the conflict itself, by writing directly through the client. To detect that, retries run in
+      // the context of `ENCLOSING_ATTEMPTS`.
       const runFunction = () =>
         attempt === 1
           ? run(transaction)

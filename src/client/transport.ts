@@ -6,6 +6,7 @@ import type { StatusDocument } from './status-document.ts';
 /** A node's response, in a representation that every transport can carry. */
 export type NodeResponse = Reply | { readonly kind: 'document'; readonly document: StatusDocument };
 
+/** One try at sending a request. Each retry is a new attempt. */
 export interface Attempt {
   /** The id of the request. At most one attempt per request is in flight. */
   readonly id: number;
@@ -15,6 +16,7 @@ export interface Attempt {
 /**
  * The outcome of an attempt.
  *
+ * - `responded`: a node sent a response, which may be an error.
  * - `unsent`: the attempt had no effect. If the cause has the code `closed`, no later attempt will be sent either.
  * - `lost`: the attempt was sent, but no response will arrive.
  */
@@ -25,10 +27,14 @@ export type AttemptOutcome =
 
 export interface ClientTransportListener {
   /**
-   * Called once for each attempt that was not abandoned with `forget()`, possibly before {@link ClientTransport.send} returns.
+   * Called once for each attempt, unless `abandon()` was called for it. The call may come before {@link ClientTransport.send}
+   * returns.
    */
   onAttemptEnded(id: number, outcome: AttemptOutcome): void;
-  /** Called when there is a new leader or a node is back, so that requests are retried without waiting for their backoff. */
+  /**
+   * Called when there is a new leader or a node is reachable again, so that requests are retried without waiting for their
+   * backoff.
+   */
   retryNow(): void;
 }
 
@@ -43,7 +49,7 @@ export interface ClientTransport {
   /** Sends the attempts as one batch. */
   send(attempts: readonly Attempt[]): void;
   /** Abandons an attempt. @returns whether it was sent, and so may still take effect */
-  forget(id: number): boolean;
+  abandon(id: number): boolean;
   /**
    * Calls `NodeService.watch` on some node. The watch ends with the error `unavailable` if the connection breaks, and with
    * `closed` if {@link close} is called.

@@ -107,7 +107,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     const shards = new Map(hosts.entries());
     const protocol = new TwoPhaseCommit(shards, {
       findShard: chooseShard,
-      generateName: () => name,
+      generateCoordinatorName: () => name,
       clock: SYSTEM_CLOCK,
     });
     const runToCompletion = async (): Promise<T> => {

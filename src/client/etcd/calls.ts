@@ -7,13 +7,13 @@ import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
 import { type Call, MEMBER_LIST_CALL, STATUS_CALL, AUTHENTICATE_PATH, buildAuthenticateCall } from './codec.ts';
-import { needsToken } from './failures.ts';
+import { needsNewToken } from './failures.ts';
 
 /** While calls are pending, the member is probed at this interval. */
 const PROBE_INTERVAL_MS = 500;
 /** The limit on concurrent calls. Over TLS, etcd accepts 250 per connection. */
 const CONCURRENT_CALLS_MAX = 200;
-/** The limit is higher than the size of the largest page, and of the largest result of a transaction. */
+/** The size limit of a response. It exceeds the largest page of a scan and the largest result of a transaction. */
 const RESPONSE_BYTES_MAX = 2 * LIMITS.resultBytesMax;
 /** With this header, a member without a leader rejects calls and ends watches at once, instead of letting them wait. */
 const REQUIRE_LEADER_HEADER: HeaderField = { name: 'hasleader', value: 'true' };
@@ -28,7 +28,10 @@ export interface Credentials {
   readonly password: string;
 }
 
-/** The result of a call. See `CallOutcome` for the cases. */
+/**
+ * The result of a call. `failed` means that etcd returned an error, `unsent` that the call was never sent, and `lost` that no
+ * usable response arrived.
+ */
 export type CallResult<T> =
   | { readonly kind: 'responded'; readonly response: T }
   | CallFailure
@@ -61,13 +64,13 @@ export class EtcdCalls {
     this.#watchdog = watchdog;
   }
 
-  /** The auth token, which is replaced when it has expired. It is empty if there is no user. */
+  /** The auth token, which is replaced when it has expired. It is empty if the client has no credentials. */
   get token(): string {
     return this.#token;
   }
 
   /** Opens a bidirectional streaming call. */
-  open(path: string, listener: StreamListener): Http2Stream {
+  openStream(path: string, listener: StreamListener): Http2Stream {
     return this.#http2.request(this.#getHeaders(path), listener);
   }
 
@@ -87,7 +90,7 @@ export class EtcdCalls {
   async invoke<T>(request: Call<T>): Promise<CallResult<T>> {
     const token = this.#token;
     const outcome = await this.#callOnce(request);
-    if (this.#credentials === undefined || outcome.kind !== 'failed' || !needsToken(outcome)) return outcome;
+    if (this.#credentials === undefined || outcome.kind !== 'failed' || !needsNewToken(outcome)) return outcome;
     if (token === this.#token) {
       const renewalResult = await this.renewToken();
       if (renewalResult.kind === 'failed') return renewalResult;
@@ -95,7 +98,7 @@ export class EtcdCalls {
     return await this.#callOnce(request);
   }
 
-  /** Fetches a new token if there is a user. Concurrent callers share one request. */
+  /** Fetches a new token if the client has credentials. Concurrent callers share one request. */
   renewToken(): Promise<CallResult<string>> {
     this.#pendingRenewal ??= this.#authenticate().finally(() => (this.#pendingRenewal = undefined));
     return this.#pendingRenewal;

@@ -33,12 +33,17 @@ import type { NodeResponse } from '../transport.ts';
 /** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {
   readonly path: string;
+  /** Encodes the request, and leaves `reservedBytes` free at the start for gRPC's length prefix. */
   readonly encodeRequest: (reservedBytes: number) => Uint8Array;
   readonly decodeResponse: (bytes: Uint8Array) => T;
 }
 
-function defineMethod<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
-  return <T>(value: Sparse<Q>, convertResponse: (response: A) => T): Call<T> => ({
+function defineMethod<TRequest, TResponse>(
+  path: string,
+  request: ProtobufCodec<TRequest>,
+  response: ProtobufCodec<TResponse>,
+) {
+  return <T>(value: Sparse<TRequest>, convertResponse: (response: TResponse) => T): Call<T> => ({
     path: `/etcdserverpb.${path}`,
     encodeRequest: (reservedBytes) => request.encode(value, reservedBytes),
     decodeResponse: (bytes) => convertResponse(response.decode(bytes)),
@@ -72,7 +77,7 @@ export function buildAuthenticateCall(name: string, password: string): Call<stri
 export function decodeWriteOperation({ command }: WriteRequest): Operation {
   const decoded = decodeCommand(command);
   if (decoded.kind === 'operation') return decoded.operation;
-  throw new OxideError('bad_request', 'An etcd has no sessions');
+  throw new OxideError('bad_request', 'etcd does not support client sessions');
 }
 
 function createWriteResponse(result: OperationResult): NodeResponse {
@@ -110,9 +115,11 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
 }
 
 /**
- * Builds the call for a query. A query for the current revision is sent as an empty transaction, because the user may lack the
- * permission to read any given key. A member may respond to an empty transaction while it lags a little, so a watch that starts
- * at that revision may report some changes from just before it began.
+ * Builds the call for a query.
+ *
+ * A query for the current revision is sent as an empty transaction, which needs no permission on any key. A member that lags
+ * behind may return a slightly old revision for it. A watch that starts at that revision may therefore report a few changes that
+ * were made just before the watch began.
  *
  * @param keysMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd
@@ -165,7 +172,7 @@ export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<
 }
 
 function rejectUnsupported(kind: Operation['kind'] | Query['kind']): never {
-  throw new OxideError('bad_request', `This client cannot send "${kind}" to an etcd: use etcdctl`);
+  throw new OxideError('bad_request', `This client cannot send "${kind}" to etcd: use etcdctl`);
 }
 
 function buildPageQuery({ range, revision, limit }: PageQuery, keysMax: number): RangeQuery {

@@ -31,7 +31,8 @@ export class EtcdConnection implements NodeConnection {
   #queuedAttempts: Attempt[] = [];
   /** The requests that were sent and have no response yet. */
   readonly #sentRequests: InFlightMap<true> = new InFlightMap();
-  #failure: Error | undefined;
+  #closeReason: Error | undefined;
+  /** The error with which all watches end when the connection closes. */
   #watchError: ErrorReply = NODE_UNREACHABLE;
 
   /** @param credentials undefined if etcd has authentication disabled, or if a client certificate names the user */
@@ -54,7 +55,8 @@ export class EtcdConnection implements NodeConnection {
 
   send(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
-      if (this.#failure !== undefined) this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#failure });
+      if (this.#closeReason !== undefined)
+        this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#closeReason });
       else if (this.#requests !== undefined) void this.#executeAttempt(this.#requests, attempt);
       else this.#queuedAttempts.push(attempt);
     }
@@ -80,16 +82,16 @@ export class EtcdConnection implements NodeConnection {
   }
 
   /**
-   * Adds a hint to the error for a timeout during the handshake. The likely cause is that etcd has not elected its first leader,
-   * because it does not respond at all until then.
+   * Adds a hint to a timeout error that occurs during the handshake. etcd does not respond until it has elected its first leader,
+   * so the likely cause is that it has no quorum.
    */
   #addQuorumHint(reason: Error): Error {
     if (!(reason instanceof ResponseTimeoutError) || this.#requests !== undefined) return reason;
-    return new ResponseTimeoutError(`${reason.message}: does a majority of the etcd's members run?`);
+    return new ResponseTimeoutError(`${reason.message}: is a majority of the etcd members running?`);
   }
 
   #handleClose(reason: Error): void {
-    this.#failure = reason;
+    this.#closeReason = reason;
     this.#calls?.close();
     this.#options.onClosed(reason);
     const [sentRequests, queuedAttempts] = [[...this.#sentRequests], this.#queuedAttempts];

@@ -17,19 +17,25 @@ interface KnownError {
   readonly remedy?: string;
 }
 
-/** The errors whose message is more specific than their gRPC code. A call that fails with one of them had no effect. */
+/**
+ * The errors that are recognized by their message, because their gRPC code is too general. A call that fails with one of them had
+ * no effect.
+ */
 const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
-  ['no leader', { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' }],
+  [
+    'no leader',
+    { code: 'unavailable', remedy: 'The etcd cluster has no leader: a majority of its members must be running' },
+  ],
   ['raft proposal dropped', { code: 'unavailable' }],
   ['too many requests', { code: 'overloaded' }],
   ['invalid auth token', { code: 'unavailable' }],
   ['request is too large', { code: 'too_large' }],
-  ['key is not provided', { code: 'bad_request', remedy: 'An etcd has no empty key' }],
+  ['key is not provided', { code: 'bad_request', remedy: 'etcd does not allow an empty key' }],
   [
     'mvcc: database space exceeded',
     {
       code: 'storage_full',
-      remedy: 'The etcd has reached its quota: compact and defragment it, then run "etcdctl alarm disarm"',
+      remedy: 'etcd has reached its storage quota: compact and defragment it, then run "etcdctl alarm disarm"',
     },
   ],
   [
@@ -72,7 +78,7 @@ export function translateFailure({ code, message }: CallFailure, isRead: boolean
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
-export function needsToken({ message }: CallFailure): boolean {
+export function needsNewToken({ message }: CallFailure): boolean {
   return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(message);
 }
 

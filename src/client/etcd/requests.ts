@@ -14,7 +14,7 @@ import type { StatusDocument } from '../status-document.ts';
 /**
  * The largest page, in keys. etcd does not limit the bytes of a page, so the client asks for fewer keys when values are large.
  */
-const PAGE_KEYS_LIMIT = 1024;
+const PAGE_KEYS_MAX = 1024;
 
 export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<StatusDocument>> {
   const [members, status] = await Promise.all([calls.invoke(MEMBER_LIST_CALL), calls.invoke(STATUS_CALL)]);
@@ -25,7 +25,7 @@ export async function fetchEtcdStatus(calls: EtcdCalls): Promise<CallResult<Stat
 
 export class EtcdRequests {
   readonly #calls: EtcdCalls;
-  #keysPerPage = PAGE_KEYS_LIMIT;
+  #keysPerPage = PAGE_KEYS_MAX;
 
   constructor(calls: EtcdCalls) {
     this.#calls = calls;
@@ -48,7 +48,7 @@ export class EtcdRequests {
       case 'compact':
         throw new OxideError(
           'bad_request',
-          'This is an etcd: use etcdctl for its members, its leader and its snapshots',
+          'The server is etcd: use etcdctl to change members, transfer leadership or take snapshots',
         );
       default:
         return unreachable(request);
@@ -76,7 +76,7 @@ export class EtcdRequests {
       }
       if (result?.kind === 'page') {
         const bytes = result.keyValues.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-        if (bytes < PAGE_BYTES_MAX) this.#keysPerPage = Math.min(PAGE_KEYS_LIMIT, 2 * keysMax);
+        if (bytes < PAGE_BYTES_MAX) this.#keysPerPage = Math.min(PAGE_KEYS_MAX, 2 * keysMax);
       }
       return outcome;
     }
@@ -90,7 +90,7 @@ export class EtcdRequests {
     const failedGrant = grantResults.find(({ kind }) => kind !== 'responded');
     // Nothing has been written yet, so the request can be retried like a read.
     if (failedGrant?.kind === 'failed') return toAttemptOutcome(failedGrant, 'read');
-    if (failedGrant !== undefined) return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
+    if (failedGrant !== undefined) return { kind: 'unsent', cause: new Error('etcd did not respond to a lease grant') };
     const outcome = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leasedWrite.operation)), 'done');
     if (outcome.kind === 'responded' && outcome.response.kind === 'done')
       for (const id of findUnusedLeases(leasedWrite, outcome.response.result))
@@ -110,7 +110,7 @@ function toResponseOutcome(response: NodeResponse): AttemptOutcome {
  */
 function toAttemptOutcome(outcome: CallResult<NodeResponse>, responseKind: 'read' | 'done'): AttemptOutcome {
   if (outcome.kind === 'responded') return toResponseOutcome(outcome.response);
-  if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };
+  if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('etcd did not respond') };
   const failure = translateFailure(outcome, responseKind === 'read');
   if (typeof failure !== 'string') return toResponseOutcome(failure);
   const result = { kind: 'rejected', reason: failure, revision: 0, compactedRevision: 0 } as const;

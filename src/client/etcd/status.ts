@@ -3,7 +3,10 @@ import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts';
 import type { StatusDocument } from '../status-document.ts';
 
-/** Members get small ids in the order of `etcdctl member list`, because etcd's 64-bit ids do not fit into a JavaScript number. */
+/**
+ * Converts the responses of the MemberList and Status calls. etcd's 64-bit member ids do not fit into a JavaScript number, so the
+ * members are numbered from 1 in the order of `etcdctl member list`.
+ */
 export function convertEtcdStatus(
   { members }: TypeOf<typeof MembersResponse>,
   status: TypeOf<typeof StatusResponse>,

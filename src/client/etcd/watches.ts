@@ -36,20 +36,21 @@ class WatchState {
   /** The watch id on the stream, or 0 while the watch is not open at the member. */
   id = 0;
   /**
-   * The position in the history after the last change received: all revisions up to `after`, plus the first `skip` changes of the
-   * next revision. It is undefined until the member has reported the start revision.
+   * The position from which the watch resumes when it is reopened. All revisions up to `after` have been received, plus the first
+   * `skip` changes of the next revision. It is undefined until the member has reported the start revision.
    */
-  position: WatchPosition | undefined;
+  resumePosition: WatchPosition | undefined;
   /**
    * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at the start
-   * of a revision, so the member may send changes up to {@link position} again, and those are skipped.
+   * of a revision, so this may lag behind {@link resumePosition}. Changes between the two positions are duplicates, and are
+   * skipped.
    */
-  sentPosition: WatchPosition = { after: 0, skip: 0 };
+  streamPosition: WatchPosition = { after: 0, skip: 0 };
   /** Whether the listener has received the event that reports the start of the watch. */
   hasStarted = false;
   /** Whether the listener has received changes and has not asked for more yet. */
   isListenerBusy = false;
-  /** Whether {@link position} has moved since the last event for the listener. */
+  /** Whether {@link resumePosition} has advanced since the listener's last event. */
   hasProgress = false;
   bufferedChanges: Change[] = [];
   bufferedBytes = 0;
@@ -58,11 +59,11 @@ class WatchState {
     this.request = request;
     this.onEvent = onEvent;
     const { after, skip = 0 } = request;
-    if (after !== undefined) this.position = { after, skip };
+    if (after !== undefined) this.resumePosition = { after, skip };
   }
 }
 
-type WatchCalls = Pick<EtcdCalls, 'invoke' | 'open' | 'token'>;
+type WatchCalls = Pick<EtcdCalls, 'invoke' | 'openStream' | 'token'>;
 
 export class EtcdWatches {
   readonly #watches: Set<WatchState> = new Set();
@@ -73,7 +74,7 @@ export class EtcdWatches {
   #token = '';
   #nextId = 1;
 
-  /** @param getCalls returns the calls of the connection, or undefined until the connection is established */
+  /** @param getCalls returns the connection's `EtcdCalls`, or undefined until the connection is established */
   constructor(getCalls: () => WatchCalls | undefined) {
     this.#getCalls = getCalls;
   }
@@ -103,7 +104,7 @@ export class EtcdWatches {
     for (const watch of this.#watches) this.#open(watch);
   }
 
-  /** Ends all watches. Buffered changes are dropped, since the listeners get them again from the next member. */
+  /** Ends all watches. Buffered changes are dropped, since the listeners receive them again after they reconnect. */
   endAll(error: ErrorReply): void {
     const stream = this.#stream;
     this.#stream = undefined;
@@ -123,7 +124,7 @@ export class EtcdWatches {
       this.#handleResponse(m.WatchResponse.decode(bytes)),
     );
     let failure: CallFailure | undefined;
-    const stream = calls.open(WATCH_PATH, {
+    const stream = calls.openStream(WATCH_PATH, {
       onHeaders: (fields) => (failure ??= parseFailure(fields)),
       onData: (chunk) => {
         try {
@@ -136,12 +137,12 @@ export class EtcdWatches {
       onEnd: () => undefined,
       onClose: () => {
         if (this.#stream === stream)
-          this.endAll(createErrorReply('unavailable', failure?.message ?? 'The etcd ended the watches'));
+          this.endAll(createErrorReply('unavailable', failure?.message ?? 'etcd closed the watch stream'));
       },
     });
     this.#token = calls.token;
     if (!stream.isClosed) this.#stream = stream;
-    else this.endAll(createErrorReply('unavailable', 'The etcd accepts no more calls on this connection'));
+    else this.endAll(createErrorReply('unavailable', 'etcd accepts no more calls on this connection'));
     return this.#stream;
   }
 
@@ -150,11 +151,11 @@ export class EtcdWatches {
     if (stream === undefined) return;
     watch.id = this.#nextId++;
     this.#watchesById.set(watch.id, watch);
-    const { position, request } = watch;
-    if (position !== undefined) watch.sentPosition = { after: position.after, skip: 0 };
+    const { resumePosition, request } = watch;
+    if (resumePosition !== undefined) watch.streamPosition = { after: resumePosition.after, skip: 0 };
     const createRequest = {
       ...encodeKeyRange(request.range),
-      start_revision: position === undefined ? 0 : position.after + 1,
+      start_revision: resumePosition === undefined ? 0 : resumePosition.after + 1,
       progress_notify: true,
       prev_kv: request.prevKv,
       watch_id: watch.id,
@@ -187,7 +188,7 @@ export class EtcdWatches {
       return watch.onEvent(cancelEvent);
     }
     if (!response.created) return this.#bufferChanges(watch, response, revision);
-    if (watch.position === undefined) watch.position = watch.sentPosition = { after: revision, skip: 0 };
+    if (watch.resumePosition === undefined) watch.resumePosition = watch.streamPosition = { after: revision, skip: 0 };
     if (watch.hasStarted) return;
     watch.hasStarted = true;
     watch.onEvent({ kind: 'started', revision });
@@ -200,26 +201,26 @@ export class EtcdWatches {
   async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();
     await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION_QUERY }));
-    if (calls?.token !== this.#token) this.endAll(createErrorReply('unavailable', 'The token of the user has expired'));
+    if (calls?.token !== this.#token) this.endAll(createErrorReply('unavailable', 'The auth token has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);
   }
 
   #bufferChanges(watch: WatchState, { events, fragment }: WatchResponse, revision: number): void {
     for (const { kv, prev_kv: previous } of events) {
       if (kv === undefined) continue;
-      watch.sentPosition = advancePosition(watch.sentPosition, kv.mod_revision);
-      if (!isBefore(watch.position, watch.sentPosition)) continue;
-      watch.position = watch.sentPosition;
+      watch.streamPosition = advancePosition(watch.streamPosition, kv.mod_revision);
+      if (!isBefore(watch.resumePosition, watch.streamPosition)) continue;
+      watch.resumePosition = watch.streamPosition;
       watch.bufferedChanges.push(
         previous === undefined ? decodeKeyValue(kv) : { ...decodeKeyValue(kv), previous: decodeKeyValue(previous) },
       );
       watch.bufferedBytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
-    // A fragment may end in the middle of a revision. The revision in the header shows the progress of the watch only if the
-    // response has no events.
-    const { after } = watch.sentPosition;
-    if (!fragment) watch.sentPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
-    if (isBefore(watch.position, watch.sentPosition)) watch.position = watch.sentPosition;
+    // Unless the response is a fragment, it completes the revision of its last event. A response without events is a progress
+    // notification, and only then does the revision in the header say how far the watch has come.
+    const { after } = watch.streamPosition;
+    if (!fragment) watch.streamPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
+    if (isBefore(watch.resumePosition, watch.streamPosition)) watch.resumePosition = watch.streamPosition;
     watch.hasProgress = true;
     this.#deliver(watch);
     if (watch.bufferedBytes > BUFFER_BYTES_MAX) this.#close(watch);
@@ -227,14 +228,14 @@ export class EtcdWatches {
 
   /** Gives the listener the buffered changes, if it has requested more. */
   #deliver(watch: WatchState): void {
-    const { position, bufferedChanges } = watch;
-    if (watch.isListenerBusy || !watch.hasProgress || position === undefined) return;
+    const { resumePosition, bufferedChanges } = watch;
+    if (watch.isListenerBusy || !watch.hasProgress || resumePosition === undefined) return;
     watch.isListenerBusy = true;
     watch.hasProgress = false;
     watch.bufferedChanges = [];
     watch.bufferedBytes = 0;
     if (this.#watches.has(watch)) this.#open(watch);
-    const { after: revision, skip } = position;
+    const { after: revision, skip } = resumePosition;
     watch.onEvent({ kind: 'changes', revision, ...(skip > 0 ? { skip } : {}), changes: bufferedChanges });
   }
 }

@@ -1,9 +1,10 @@
 /**
- * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. The value of the lock
- * is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
+ * The key locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. The
+ * value of the lock is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
  *
- * The time to live of a new value starts when the key is locked, not when a client applies the write. The helper key `\0time\0bob` holds a lease,
- * which `bob` takes over when the write is applied. If the lease has expired by then, `bob` is deleted.
+ * The time to live of a new value starts when the key is locked, not when a client applies the write. Until then, the lease is
+ * attached to a "lease holder", the key `\0time\0bob`. Applying the write attaches the lease to `bob`. If the lease has expired
+ * by then, `bob` is deleted.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { toLatin1, getPrefixEnd } from '../../lib/bytes.ts';
@@ -32,7 +33,7 @@ import {
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
-import { LOCK_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
+import { LOCK_PREFIX, LEASE_HOLDER_PREFIX } from './reserved-keys.ts';
 import type { ReadWriteSet } from '../transaction.ts';
 
 /** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
@@ -63,7 +64,7 @@ type LockHeader = ReturnType<typeof validateLockHeader>;
 export interface Lock extends Omit<LockHeader, 'does' | 'isTimed'> {
   /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
   readonly action: LockHeader['does'];
-  /** Whether the new value has a time to live, whose lease is held by a separate key. */
+  /** Whether the new value has a time to live. If so, the key has a lease holder. */
   readonly hasTtl: boolean;
   readonly shard: number;
   readonly key: string;
@@ -85,12 +86,10 @@ export function buildUnlockedCompare(range: KeyRange): Compare {
   return compareEmpty(getLockRange(range));
 }
 
-/**
- * Builds the put of the helper key that holds the lease until the write is applied. The list is empty if the key will not expire.
- */
-export function buildLeasePuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
+/** Builds the put that creates the lease holder of a key. The list is empty if the new value has no time to live. */
+export function buildLeaseHolderPuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
   const lease = writes.get(key)?.lease ?? 0n;
-  return lease === 0n ? [] : [createPut(LEASE_PREFIX + key, '', lease)];
+  return lease === 0n ? [] : [createPut(LEASE_HOLDER_PREFIX + key, '', lease)];
 }
 
 /** Builds the put that locks a key for a transaction. */
@@ -134,11 +133,11 @@ export function parseLocks(shard: number, keyValues: readonly KeyValue[]): reado
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param leaseHolders if undefined, the lock's write is rolled back. Otherwise the write is applied, and this lists the helper
- * keys from {@link buildLeasePuts} that have not expired
+ * @param leaseHolders undefined to roll back the lock's write. To apply the write, pass the lease holders that have not expired
+ * (see {@link buildLeaseHolderPuts})
  */
 export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
-  const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_PREFIX + lock.key)] : [];
+  const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_HOLDER_PREFIX + lock.key)] : [];
   const writes = leaseHolders === undefined ? [] : buildCommittedWrites(lock, leaseHolders);
   return createTxn(
     [compareModRevision(LOCK_PREFIX + lock.key, lock.lockRevision)],
@@ -155,7 +154,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
       return [createDelete(key)];
     case 'put': {
       if (!hasTtl) return [createPut(key, value, 0n)];
-      const leaseHolder = leaseHolders.find((keyValue) => keyValue.key === LEASE_PREFIX + key);
+      const leaseHolder = leaseHolders.find((keyValue) => keyValue.key === LEASE_HOLDER_PREFIX + key);
       if (leaseHolder === undefined) return [createDelete(key)];
       // The lease may expire before this transaction arrives.
       const putIfUnexpired = createTxn(
@@ -174,6 +173,6 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
 
 /** Throws for a lock or a coordinator record that cannot be parsed, which means that another program wrote it. */
 export function throwUnreadableKey({ key }: Pick<KeyValue, 'key'>): never {
-  const message = `Cannot read ${describeValue(key)}, which another program has written: delete it in its cluster`;
+  const message = `Cannot read ${describeValue(key)}, which another program has written: connect directly to the shard that stores this key, and delete it`;
   throw new OxideError('unavailable', message);
 }

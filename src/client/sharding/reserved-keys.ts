@@ -5,19 +5,21 @@
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';
 
-/** The prefix of the shard mark, which is the key that marks a cluster as a shard and holds its number (see shard-ids.ts). */
-export const SHARD_MARK_PREFIX = '\0shard\0';
+/**
+ * The prefix of the shard marker, which is the key that identifies a cluster as a shard and holds its number (see shard-ids.ts).
+ */
+export const SHARD_MARKER_PREFIX = '\0shard\0';
 /** The prefix of a lock (see key-locks.ts). */
 export const LOCK_PREFIX = '\0lock\0';
-/** The prefix of the helper key that holds the lease of a locked key until its write is applied (see key-locks.ts). */
-export const LEASE_PREFIX = '\0time\0';
+/** The prefix of a lease holder, which keeps the lease of a locked key until the key's write is applied (see key-locks.ts). */
+export const LEASE_HOLDER_PREFIX = '\0time\0';
 /** The prefix of a coordinator's record (see two-phase.ts). */
-export const RECORD_PREFIX = '\0coordinator\0';
+export const COORDINATOR_RECORD_PREFIX = '\0coordinator\0';
 
 /** A key must leave space for the lock prefix, because its lock is a key too. */
 const KEY_BYTES_MAX = LIMITS.keyBytesMax - LOCK_PREFIX.length;
 /** Describes the rules of {@link isValidShardedKey} for error messages. */
-export const SHARDED_KEY_RULES = `over shards a key is not empty, does not begin with \\0, and has at most ${KEY_BYTES_MAX} bytes`;
+export const SHARDED_KEY_RULES = `in a sharded store, a key must not be empty, begin with \\0, or exceed ${KEY_BYTES_MAX} bytes`;
 
 /** Whether users may use this key in a sharded store. */
 export function isValidShardedKey(key: string): boolean {
@@ -25,7 +27,9 @@ export function isValidShardedKey(key: string): boolean {
 }
 
 export function isReservedKey(key: string): boolean {
-  return [SHARD_MARK_PREFIX, LOCK_PREFIX, LEASE_PREFIX, RECORD_PREFIX].some((prefix) => key.startsWith(prefix));
+  return [SHARD_MARKER_PREFIX, LOCK_PREFIX, LEASE_HOLDER_PREFIX, COORDINATOR_RECORD_PREFIX].some((prefix) =>
+    key.startsWith(prefix),
+  );
 }
 
 /** Narrows a range so that it excludes the reserved keys. */

@@ -1,6 +1,6 @@
 /**
  * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
- * the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard mark. For shard 417:
+ * the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard marker. For shard 417:
  *
  *   \0shard\0417   417 2903 8871
  *
@@ -21,7 +21,7 @@ import {
 } from '../../kv/operation.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
-import { SHARD_MARK_PREFIX } from './reserved-keys.ts';
+import { SHARD_MARKER_PREFIX } from './reserved-keys.ts';
 import type { TransactionAttempt, TransactionHost } from '../transaction.ts';
 import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
@@ -30,33 +30,33 @@ export interface ShardHost extends TransactionHost {
   readonly open?: () => Promise<void>;
 }
 
-interface ShardMark {
+interface ShardMarker {
   readonly number: number;
   /** The numbers of all shards. The text is empty until the clusters have agreed on them. */
   readonly shardList: string;
 }
 
-const MARK_QUERY = createRangeQuery(createPrefixRange(SHARD_MARK_PREFIX));
+const MARKER_QUERY = createRangeQuery(createPrefixRange(SHARD_MARKER_PREFIX));
 
 /**
  * Returns a map from shard number to cluster, in ascending order of the numbers. An unreachable cluster is represented by its
  * error. New clusters are marked as shards.
  *
- * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the marks of
+ * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the markers of
  * the other clusters do not match `clusters`, the unreachable cluster's error is thrown instead
  */
 export async function discoverShards<T extends ShardHost>(
   clusters: readonly T[],
   clock: Clock,
 ): Promise<ReadonlyMap<number, T | OxideError>> {
-  const results = await Promise.all(clusters.map(readMark));
-  const marks = results.map((markOrError) => (markOrError instanceof OxideError ? undefined : markOrError));
-  const failures = results.filter((markOrError) => markOrError instanceof OxideError);
-  if (failures.length > 0) return inferShardsFromMarks(clusters, marks, failures);
+  const results = await Promise.all(clusters.map(readMarker));
+  const markers = results.map((markerOrError) => (markerOrError instanceof OxideError ? undefined : markerOrError));
+  const failures = results.filter((markerOrError) => markerOrError instanceof OxideError);
+  if (failures.length > 0) return inferShardsFromMarkers(clusters, markers, failures);
   const numbers = await Promise.all(
-    clusters.map(async (cluster, i) => marks[i]?.number ?? (await assignShardNumber(cluster, i))),
+    clusters.map(async (cluster, i) => markers[i]?.number ?? (await assignShardNumber(cluster, i))),
   );
-  if (new Set(numbers).size < numbers.length) rejectClusters('one of them is given twice');
+  if (new Set(numbers).size < numbers.length) throwShardMismatch('the same cluster is listed twice');
   const sortedNumbers = numbers.toSorted((a, b) => a - b);
   const shards = new Map(sortedNumbers.map((number) => [number, at(clusters, numbers.indexOf(number))]));
   const twoPhaseCommit = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
@@ -64,8 +64,8 @@ export async function discoverShards<T extends ShardHost>(
     await twoPhaseCommit.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
     return shards;
   } catch (error) {
-    // Another client may have used the same wrong list of clusters, crashed, and left locks behind. They are cleaned up now,
-    // because a client with the right list could not resolve them.
+    // The list of clusters may be wrong. If a client crashed while it used the same wrong list, it may have left locks behind.
+    // They are cleaned up now, because a client with the right list could not resolve them.
     await twoPhaseCommit.sweep().catch(ignoreExpectedError);
     throw error;
   } finally {
@@ -74,17 +74,17 @@ export async function discoverShards<T extends ShardHost>(
 }
 
 /**
- * Maps shard numbers to clusters, using only the marks of the reachable clusters. If the marks do not match `clusters`, this
+ * Maps shard numbers to clusters, using only the markers of the reachable clusters. If the markers do not match `clusters`, this
  * throws the first failure, because the mismatch cannot be diagnosed without all clusters.
  */
-function inferShardsFromMarks<T>(
+function inferShardsFromMarkers<T>(
   clusters: readonly T[],
-  marks: readonly (ShardMark | undefined)[],
+  markers: readonly (ShardMarker | undefined)[],
   failures: readonly OxideError[],
 ): ReadonlyMap<number, T | OxideError> {
   const failure = at(failures, 0);
-  const shardList = marks.map((mark) => mark?.shardList ?? '').find((text) => text !== '') ?? '';
-  const knownNumbers = marks.map((mark) => (mark?.shardList === shardList ? mark.number : undefined));
+  const shardList = markers.map((marker) => marker?.shardList ?? '').find((text) => text !== '') ?? '';
+  const knownNumbers = markers.map((marker) => (marker?.shardList === shardList ? marker.number : undefined));
   const numbers = shardList.split(' ').map(Number);
   const shards = new Map(numbers.map((number) => [number, clusters[knownNumbers.indexOf(number)] ?? failure]));
   const missingNumbers = numbers.filter((number) => !knownNumbers.includes(number));
@@ -93,21 +93,22 @@ function inferShardsFromMarks<T>(
 }
 
 async function agreeOnShards(tx: TransactionAttempt, numbers: readonly number[], shardList: string): Promise<void> {
-  const marks = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARK_PREFIX + number)));
-  const [unmarkedIndex, mismatchIndex] = [marks.indexOf(''), marks.findIndex((mark) => mark !== shardList)];
-  if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(SHARD_MARK_PREFIX + number, shardList);
-  else if (unmarkedIndex >= 0) rejectClusters(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
+  const markers = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARKER_PREFIX + number)));
+  const [unmarkedIndex, mismatchIndex] = [markers.indexOf(''), markers.findIndex((marker) => marker !== shardList)];
+  if (markers.every((marker) => marker === ''))
+    for (const number of numbers) tx.set(SHARD_MARKER_PREFIX + number, shardList);
+  else if (unmarkedIndex >= 0) throwShardMismatch(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
   else if (mismatchIndex >= 0)
-    rejectClusters(
+    throwShardMismatch(
       `cluster ${mismatchIndex + 1} belongs to a different set of shards: list exactly the clusters of that set`,
     );
 }
 
-/** Reads a cluster's mark. Returns undefined for a new cluster, and the error for an unreachable one. */
-async function readMark(cluster: ShardHost): Promise<ShardMark | OxideError | undefined> {
+/** Reads a cluster's marker. Returns undefined for a new cluster, and the error for an unreachable one. */
+async function readMarker(cluster: ShardHost): Promise<ShardMarker | OxideError | undefined> {
   try {
     await cluster.open?.();
-    return parseMark(await cluster.query(createTxn([], [MARK_QUERY])));
+    return parseMarker(await cluster.query(createTxn([], [MARKER_QUERY])));
   } catch (error) {
     if (error instanceof OxideError) return error;
     throw error;
@@ -116,30 +117,30 @@ async function readMark(cluster: ShardHost): Promise<ShardMark | OxideError | un
 
 /** Assigns a shard number to an empty cluster. @param clusterIndex the cluster's index in the user's list, for error messages */
 async function assignShardNumber(cluster: ShardHost, clusterIndex: number): Promise<number> {
-  const mark = createPut(`${SHARD_MARK_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
+  const marker = createPut(`${SHARD_MARKER_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {
-    ...createTxn([compareEmpty(createPrefixRange(''))], [mark, MARK_QUERY]),
-    failure: [MARK_QUERY],
+    ...createTxn([compareEmpty(createPrefixRange(''))], [marker, MARKER_QUERY]),
+    failure: [MARKER_QUERY],
   };
-  const storedMark = parseMark(await cluster.executeOperation(txn));
+  const storedMarker = parseMarker(await cluster.executeOperation(txn));
   return (
-    storedMark?.number ??
-    rejectClusters(
-      `cluster ${clusterIndex + 1} has keys of its own: \`export\` them, and \`import\` them into new shards`,
+    storedMarker?.number ??
+    throwShardMismatch(
+      `cluster ${clusterIndex + 1} already contains keys: \`export\` them, and \`import\` them into new shards`,
     )
   );
 }
 
-function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
+function parseMarker(result: QueryResult | OperationResult): ShardMarker | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
   const [keyValue] = collectKeyValues(result);
   return keyValue && { number: parseShardNumber({ start: keyValue.key }), shardList: toLatin1(keyValue.value) };
 }
 
 function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {
-  return Number(start.slice(SHARD_MARK_PREFIX.length));
+  return Number(start.slice(SHARD_MARKER_PREFIX.length));
 }
 
-function rejectClusters(reason: string): never {
+function throwShardMismatch(reason: string): never {
   throwBadRequest(`These clusters are not shards of one store: ${reason}`);
 }

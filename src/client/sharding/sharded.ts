@@ -29,7 +29,12 @@ import { rethrow } from '../rethrow.ts';
 import { PagedScan, type StoreScan, flattenPages, captureScanArguments } from '../scan.ts';
 import { discoverShards } from './shard-ids.ts';
 import { StoreClient } from '../store-client.ts';
-import { type TransactionAttempt, type CommitResult, type TransactionHost, prepareIncrement } from '../transaction.ts';
+import {
+  type TransactionAttempt,
+  type CommitResult,
+  type TransactionHost,
+  createIncrementFunction,
+} from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
 import { checkWatchOptions } from '../watch.ts';
 
@@ -42,8 +47,8 @@ const CLOSE_TIMEOUT_MS = 1000;
 const HASH_TAG_PATTERN = /^[^{]*\{([^}]+)\}/;
 
 /**
- * Combines the clients of several clusters into one sharded client. Closing the sharded client closes the others too. While some clusters are down, the
- * keys on the others stay available. Keys that contain the same `{tag}` are on the same shard.
+ * Combines the clients of several clusters into one sharded client. Closing the sharded client closes those clients too. While some clusters are down, the
+ * keys on the remaining clusters stay available. Keys that contain the same `{tag}` are on the same shard.
  *
  * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
  * @throws OxideError `bad_request` for fewer than two clients. The first request also fails with `bad_request` if the clusters
@@ -74,8 +79,11 @@ class Shards {
   readonly clients: readonly StoreClient[];
   readonly clock: Clock;
   readonly twoPhaseCommit: TwoPhaseCommit;
-  /** The shards in order of their numbers; empty before `open`. A shard that has not responded yet has a placeholder. */
-  readonly #hosts: Map<number, TransactionHost> = new Map();
+  /**
+   * The client of each shard, in order of the shard numbers. The map is empty before `open()`. A shard that has not responded yet
+   * has a placeholder.
+   */
+  readonly #clientsByShard: Map<number, TransactionHost> = new Map();
   /** The discovery of the shards that is in progress. All concurrent calls share it. */
   #discovery: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
   /** The number of watches that wait for their next change. */
@@ -92,9 +100,9 @@ class Shards {
       const [shard, secondShard] = this.listShards(range);
       return shard !== undefined && secondShard === undefined
         ? shard
-        : throwBadRequest('In a transaction over shards, scan() needs a prefix that contains a complete {tag}');
+        : throwBadRequest('In a sharded transaction, scan() needs a prefix that contains a complete {tag}');
     };
-    this.twoPhaseCommit = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
+    this.twoPhaseCommit = new TwoPhaseCommit(this.#clientsByShard, { findShard, clock: this.clock });
   }
 
   /**
@@ -102,9 +110,9 @@ class Shards {
    * is unreachable.
    */
   async open(range?: KeyRange): Promise<this> {
-    if (this.#hosts.size === 0) await this.#discover();
+    if (this.#clientsByShard.size === 0) await this.#discover();
     for (const shard of range === undefined ? [] : this.listShards(range))
-      if (!(this.#hosts.get(shard) instanceof StoreClient)) await this.#connectShard(shard);
+      if (!(this.#clientsByShard.get(shard) instanceof StoreClient)) await this.#connectShard(shard);
     return this;
   }
 
@@ -112,8 +120,8 @@ class Shards {
     const discover = async (): Promise<ReadonlyMap<number, StoreClient | OxideError>> => {
       const shards = await discoverShards(this.clients, this.clock);
       for (const [shard, store] of shards) {
-        if (store instanceof StoreClient) this.#hosts.set(shard, store);
-        else if (!this.#hosts.has(shard)) this.#hosts.set(shard, this.#createPlaceholder(shard));
+        if (store instanceof StoreClient) this.#clientsByShard.set(shard, store);
+        else if (!this.#clientsByShard.has(shard)) this.#clientsByShard.set(shard, this.#createPlaceholder(shard));
       }
       return shards;
     };
@@ -154,7 +162,8 @@ class Shards {
     const applyOnAllShards = (): void => {
       stopTimer();
       this.#isTimerScheduled = false;
-      for (const [shard, host] of this.#hosts) if (host instanceof StoreClient) void this.#applyCommitted(shard);
+      for (const [shard, host] of this.#clientsByShard)
+        if (host instanceof StoreClient) void this.#applyCommitted(shard);
       if (this.#waitingWatchCount > 0) this.#scheduleApplyCommitted();
     };
     const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, applyOnAllShards, false);
@@ -171,7 +180,7 @@ class Shards {
 
   /** Returns the client of a shard, which must have responded before. */
   getClient(shard: number): StoreClient {
-    const host = this.#hosts.get(shard);
+    const host = this.#clientsByShard.get(shard);
     assert(host instanceof StoreClient, 'Expected a shard that has responded');
     return host;
   }
@@ -184,14 +193,17 @@ class Shards {
     const [taggedPrefix = '', tag] = HASH_TAG_PATTERN.exec(start) ?? [];
     const isWithinOneTag = end !== undefined && end <= (getPrefixEnd(taggedPrefix) ?? '');
     const routingKey = isWithinOneTag ? tag : key;
-    const shardNumbers = [...this.#hosts.keys()];
+    const shardNumbers = [...this.#clientsByShard.keys()];
     return routingKey === undefined
       ? shardNumbers
       : [at(shardNumbers, crc32(fromLatin1(routingKey)) % shardNumbers.length)];
   }
 }
 
-/** The held lock on which the writes of a fenced client depend. */
+/**
+ * The lock (see `lock()`) that guards the writes of a fenced client. `token` is the fencing token, which is the mod revision of
+ * the lock's key.
+ */
 interface Fence {
   readonly key: string;
   readonly token: number;
@@ -245,7 +257,7 @@ class ShardedKeyClient implements FencedClient {
   }
 
   async increment(key: Data, delta = 1, options?: NoOptions): Promise<number> {
-    return this.#transactForValue(prepareIncrement(parseShardedKey(key), delta, options));
+    return this.#transactForValue(createIncrementFunction(parseShardedKey(key), delta, options));
   }
 
   async transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: NoOptions): Promise<T> {
@@ -330,7 +342,9 @@ class ShardedKeyClient implements FencedClient {
       const [start, range] = [fromLatin1(parsedPrefix), excludeReservedKeys(createPrefixRange(parsedPrefix))];
       const shardNumbers = (await this.#shards.open(range)).listShards(range);
       if (shardNumbers.length > 1 && (options.after ?? 0) !== 0)
-        throwBadRequest('watch() over shards can resume after a revision only if the prefix contains a complete {tag}');
+        throwBadRequest(
+          'In a sharded store, watch() can resume after a revision only if the prefix contains a complete {tag}',
+        );
       return shardNumbers.map((shard) => this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator]());
     };
     // Changes to reserved keys, which begin with a zero byte, are filtered out.

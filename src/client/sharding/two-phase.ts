@@ -9,10 +9,10 @@
  *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
  *   finish    on the locked shards, after the caller has its response: apply the new values and release the locks
  *
- * The record says what the locks of transaction 8 mean. "7 …": it is undecided, and the old values are valid. "8 committed": the new
- * values are valid, and must be applied. Anything else, or no record: the locks must be rolled back. A client that
- * cannot wait any longer may write "8 aborted" while the record says 7. The home shard orders that write and "8 committed", and
- * only the first takes effect: that is the decision.
+ * While the record says 7, transaction 8 is undecided, and the old values are valid. Once it says "8 committed", the new
+ * values are valid, and must be applied. If it says anything else or is missing, the locks must be rolled back. A client that
+ * is blocked by a lock for too long may write "8 aborted" while the record says 7. Of the two competing writes, "8 aborted" and
+ * "8 committed", only the one that reaches the home shard's log first takes effect.
  *
  * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key that is
  * written is either written by the deciding log entry (on the home shard) or locked. A read before that moment sees the
@@ -50,9 +50,9 @@ import {
   parseLock,
   getLockRange,
   parseLocks,
-  buildLeasePuts,
+  buildLeaseHolderPuts,
 } from './key-locks.ts';
-import { LOCK_PREFIX, RECORD_PREFIX, LEASE_PREFIX } from './reserved-keys.ts';
+import { LOCK_PREFIX, COORDINATOR_RECORD_PREFIX, LEASE_HOLDER_PREFIX } from './reserved-keys.ts';
 import {
   type TransactionAttempt,
   type CommitResult,
@@ -66,7 +66,7 @@ import {
 } from '../transaction.ts';
 import { KeyQueues } from '../key-queue.ts';
 
-/** A transaction that has been blocked by an undecided transaction for this long aborts the undecided one. */
+/** If the lock of an undecided transaction blocks a client for this long, the client aborts that transaction. */
 const ABORT_AFTER_MS = 3000;
 const BACKOFF_MS_MAX = 64;
 /** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
@@ -76,11 +76,11 @@ export interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
   /** Returns the shard that holds all keys of a range. */
   readonly findShard: (range: KeyRange) => number;
   /** Returns a coordinator name that was never used before, on any machine. By default, names are random. */
-  readonly generateName?: () => string;
+  readonly generateCoordinatorName?: () => string;
 }
 
 /** A coordinator, with the id of its last transaction and the revision at which its record was last written. */
-interface Coordinator extends TransactionId {
+interface CoordinatorState extends TransactionId {
   readonly recordRevision: number;
 }
 
@@ -94,10 +94,10 @@ interface ShardPart {
 }
 
 /**
- * `forgotten` means that the coordinator's record was deleted or describes a later transaction. That happens only after all
- * writes of a committed transaction were applied, so a lock that still exists was not committed and must be rolled back.
+ * `obsolete` means that the coordinator's record was deleted or describes a later transaction. If the transaction had committed,
+ * all its locks would have been released before that. So any lock that still exists must be rolled back.
  */
-type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
+type CommitState = 'undecided' | 'committed' | 'aborted' | 'obsolete';
 
 /** A shard rejected a write, because a key that was read has changed or a key is locked. */
 class ShardConflictError extends ConflictError {
@@ -117,7 +117,7 @@ export class TwoPhaseCommit {
   readonly #options: TwoPhaseOptions;
   readonly #keyQueues: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
-  readonly #idleCoordinators: Coordinator[] = [];
+  readonly #idleCoordinators: CoordinatorState[] = [];
   /** The finish phases that are still running in the background after their callers got a response. */
   readonly #pendingFinishes: Set<Promise<void>> = new Set();
   /** The revision of each coordinator record at the last sweep. */
@@ -142,7 +142,7 @@ export class TwoPhaseCommit {
 
   #createView(attempt: number): StoreView {
     return {
-      isRevisionFixed: false,
+      isRevisionPinned: false,
       checkRange: (range) => void this.#options.findShard(range),
       read: (range) => this.#readCommitted(this.#options.findShard(range), [range]),
       commit: async (readWriteSet) => {
@@ -185,8 +185,9 @@ export class TwoPhaseCommit {
     const id = { ...coordinator, number: coordinator.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, readWriteSet, attempt);
     const revision = await this.#decide(homePart, id, locks);
-    // If the first key is not on the home shard, its write is applied later, at a revision that is not known yet. The revision of
-    // its lock is returned instead, which is lower.
+    // The result is the revision of the transaction's first write. If that key is not on the home shard, the write is applied
+    // later, at a revision that is not known yet. In that case the revision of the key's lock is returned, which is a lower
+    // bound.
     const [firstKey] = readWriteSet.writes.keys();
     return locks.find(({ key }) => key === firstKey)?.lockRevision ?? revision;
   }
@@ -197,14 +198,14 @@ export class TwoPhaseCommit {
    */
   async #prepare(
     parts: readonly ShardPart[],
-    id: Coordinator,
+    id: CoordinatorState,
     readWriteSet: ReadWriteSet,
     attempt: number,
   ): Promise<readonly Lock[]> {
     const locks: Lock[] = [];
     const lockPart = async (part: ShardPart): Promise<void> => {
       const writes = part.ranges.map(({ start }) => buildLockPut(id, start, readWriteSet));
-      const leaseHolders = part.ranges.flatMap(({ start }) => buildLeasePuts(start, readWriteSet));
+      const leaseHolders = part.ranges.flatMap(({ start }) => buildLeaseHolderPuts(start, readWriteSet));
       const { revision } = await this.#write({ ...part, writes: [...writes, ...leaseHolders] });
       locks.push(...writes.map(({ key, value }) => parseLock(part.shard, key, value, revision)));
     };
@@ -224,8 +225,8 @@ export class TwoPhaseCommit {
   }
 
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
-  async #decide(homePart: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
-    const recordKey = RECORD_PREFIX + id.coordinator;
+  async #decide(homePart: ShardPart, id: CoordinatorState, locks: readonly Lock[]): Promise<number> {
+    const recordKey = COORDINATOR_RECORD_PREFIX + id.coordinator;
     const compares = [compareModRevision(recordKey, id.recordRevision), ...homePart.compares];
     const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
     try {
@@ -238,6 +239,7 @@ export class TwoPhaseCommit {
       const isResponseLost = error instanceof OxideError && error.code === 'unknown';
       if (isResponseLost && (await this.#isCommitted(id))) {
         this.#finish(locks);
+        // The revision of the decision was lost with the response, so the record's previous revision serves as a lower bound.
         return id.recordRevision;
       }
       await this.#rollBack(locks);
@@ -254,7 +256,7 @@ export class TwoPhaseCommit {
    * The third phase applies the locked writes and releases the locks, in the background. If this phase fails, any client that
    * finds one of the locks applies and releases it, and a sweep deletes the coordinator's record.
    */
-  #finish(locks: readonly Lock[], coordinator?: Coordinator): void {
+  #finish(locks: readonly Lock[], coordinator?: CoordinatorState): void {
     const finish = async (): Promise<void> => {
       await this.#releaseLocks(locks, true);
       // The coordinator is reused only when no lock depends on its record any more.
@@ -276,7 +278,7 @@ export class TwoPhaseCommit {
     const releaseOnShard = async (shard: number): Promise<void> => {
       const shardLocks = locks.filter((lock) => lock.shard === shard);
       const locksWithTtl = shardLocks.filter(({ hasTtl }) => isCommitted && hasTtl);
-      const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_PREFIX + key));
+      const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_HOLDER_PREFIX + key));
       const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).keyValues;
       const steps = shardLocks.map((lock) => buildReleaseTxn(lock, isCommitted ? leaseHolders : undefined));
       await this.#executeTxn(shard, createTxn([], steps));
@@ -295,8 +297,8 @@ export class TwoPhaseCommit {
       ]);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
       const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
-        // A key can expire while it is locked. A reader that sees the expiry must be ordered after the locking transaction, which
-        // read the key before it expired. So that transaction must end first, and is aborted if it is undecided.
+        // A key can expire while it is locked. The locking transaction read the key before it expired, so it must be ordered
+        // before any reader that sees the expiry. Such a reader therefore aborts the transaction if it is still undecided.
         const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
         return (lock.action !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
@@ -319,9 +321,9 @@ export class TwoPhaseCommit {
       const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(keyValues, key));
       if (!isUnchanged) throw new ConflictError();
     };
-    // All keys are read a second time. A key that still has the same revision did not change between the two reads. But a key
-    // that is absent both times may have been created and deleted in between. So all absent keys must be read in one request,
-    // which requires them to be on one shard.
+    // All keys are read a second time. A key that still has the same revision did not change between the two reads. That does not
+    // hold for an absent key, which may have been created and deleted in between. So the absent keys are reread first, in a
+    // single request, whose revision serves as the time of the snapshot. This works only if all absent keys are on one shard.
     const [partWithAbsentKeys, otherPartWithAbsentKeys] = parts.filter(({ ranges }) =>
       ranges.some(({ start }) => reads.get(start) === 0),
     );
@@ -368,11 +370,12 @@ export class TwoPhaseCommit {
   /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
   async #readCommitState(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
-      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)])).keyValues;
-      if (record === undefined) return 'forgotten';
+      const [record] = (await this.#read(id.home, [createSingleKeyRange(COORDINATOR_RECORD_PREFIX + id.coordinator)]))
+        .keyValues;
+      if (record === undefined) return 'obsolete';
       const [, lastNumber, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
-      if (Number(lastNumber) > id.number) return 'forgotten';
+      if (Number(lastNumber) > id.number) return 'obsolete';
       if (Number(lastNumber) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!shouldAbort) return 'undecided';
       const abortPut = createPut(record.key, `${id.number} aborted`);
@@ -389,7 +392,8 @@ export class TwoPhaseCommit {
     const [settledRead] = await Promise.allSettled([this.#readCommitState(id, true)]);
     const outcome = settledRead.status === 'fulfilled' ? settledRead.value : 'undecided';
     if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
-    const message = 'The transaction may or may not have happened: the shard that decides does not answer';
+    const message =
+      'The transaction may or may not have happened: the shard that stores its commit decision is not responding';
     throw new OxideError('unknown', message);
   }
 
@@ -397,18 +401,18 @@ export class TwoPhaseCommit {
    * Takes an idle coordinator or creates a new one. A new coordinator's record is written now, because the record must exist
    * before any lock refers to it.
    */
-  async #acquireCoordinator(home: number): Promise<Coordinator> {
+  async #acquireCoordinator(home: number): Promise<CoordinatorState> {
     const idleIndex = this.#idleCoordinators.findIndex((each) => each.home === home);
     if (idleIndex >= 0) return at(this.#idleCoordinators.splice(idleIndex, 1), 0);
-    const coordinator = this.#options.generateName?.() ?? crypto.randomUUID().slice(0, 13);
-    const createRecord = createTxn([], [createPut(RECORD_PREFIX + coordinator, '0')]);
+    const coordinator = this.#options.generateCoordinatorName?.() ?? crypto.randomUUID().slice(0, 13);
+    const createRecord = createTxn([], [createPut(COORDINATOR_RECORD_PREFIX + coordinator, '0')]);
     const { revision: recordRevision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);
     return { coordinator, number: 0, home, recordRevision };
   }
 
   /**
-   * Splits a transaction by shard. The last part is that of the home shard. All clients sort the shards in the same order, so
-   * that two conflicting transactions cannot keep blocking each other.
+   * Splits a transaction by shard. The shard of the last part becomes the home shard. All clients sort the shards in the same
+   * order, so that two conflicting transactions cannot keep blocking each other.
    */
   #splitByShard({ reads, prefixes, writes }: ReadWriteSet): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
@@ -433,7 +437,7 @@ export class TwoPhaseCommit {
     if (maxKeyCount > KEYS_PER_SHARD_MAX)
       throw new OxideError(
         'too_large',
-        `A transaction has ${maxKeyCount} keys on one shard, at most ${KEYS_PER_SHARD_MAX}`,
+        `A transaction has ${maxKeyCount} keys on one shard, but the limit is ${KEYS_PER_SHARD_MAX}`,
       );
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
@@ -462,7 +466,7 @@ export class TwoPhaseCommit {
       });
       return (await Promise.all(shardReads)).flat();
     };
-    const records = await readFromAllShards(RECORD_PREFIX);
+    const records = await readFromAllShards(COORDINATOR_RECORD_PREFIX);
     const locks = await readFromAllShards(LOCK_PREFIX);
     const lockReleases = locks.map(async ({ key, shard }) => {
       await this.#waitForLocks({
@@ -482,7 +486,9 @@ export class TwoPhaseCommit {
     await Promise.all(this.#pendingFinishes);
     const coordinators = this.#idleCoordinators.splice(0);
     await Promise.all(
-      coordinators.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.recordRevision)),
+      coordinators.map((each) =>
+        this.#deleteRecord(each.home, COORDINATOR_RECORD_PREFIX + each.coordinator, each.recordRevision),
+      ),
     );
   }
 
@@ -507,7 +513,7 @@ export class TwoPhaseCommit {
   }
 
   #getHost(shard: number): TransactionHost {
-    const message = `A key is locked by a transaction that shard ${shard} decides, but this client does not have that shard`;
+    const message = `A key is locked by a transaction whose commit decision is stored on shard ${shard}, but this client does not have that shard`;
     return this.#shards.get(shard) ?? throwBadRequest(message);
   }
 

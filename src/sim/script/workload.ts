@@ -86,7 +86,7 @@ export class DemoLoad {
     const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
-    // The last argument (`keepsAlive`) is false so that this timer does not advance a stopped clock. No caller waits for the
+    // The last argument (`keepsProcessAlive`) is false so that this timer does not advance a stopped clock. No caller waits for the
     // load.
     this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }

@@ -21,7 +21,7 @@ function createShards(): VirtualShards {
 function createClient(shards: VirtualShards, name: string, writesBeforeDeath?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(shards.createHosts(writesBeforeDeath).entries()), {
     findShard: ({ start }) => Number(start[0]),
-    generateName: () => name,
+    generateCoordinatorName: () => name,
     clock: shards.clock,
   });
 }

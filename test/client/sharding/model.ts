@@ -157,7 +157,7 @@ export class Model {
     };
     const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])), {
       findShard: ({ start }) => this.#findShard(start),
-      generateName: () => `${name}.${++client.coordinatorCount}`,
+      generateCoordinatorName: () => `${name}.${++client.coordinatorCount}`,
       clock,
       ...(attemptsMax && { attemptsMax }),
     });
