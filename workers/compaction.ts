@@ -1,9 +1,9 @@
 /** The entry point of a thread that compacts LSM tables. All logic is in src/storage/lsm/compaction.ts. */
 import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
-import { SharedHardware } from '../src/cluster/hardware.ts';
+import { SharedHardwareFaults } from '../src/cluster/hardware.ts';
 import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
 import { runCompactionToEnd } from '../src/storage/lsm/compaction.ts';
 import type { CompactionResult } from '../src/storage/lsm/table-format.ts';
 
-export default ({ job, hardware }: CompactionTask): CompactionResult =>
-  runCompactionToEnd(new FaultyFileSystem(new SharedHardware(hardware)), job);
+export default ({ job, diskFaults }: CompactionTask): CompactionResult =>
+  runCompactionToEnd(new FaultyFileSystem(new SharedHardwareFaults(diskFaults)), job);

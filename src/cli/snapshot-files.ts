@@ -1,7 +1,7 @@
 /** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
 import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { ClusterIdentity } from '../cluster/identity.ts';
+import { ClusterMetadata } from '../cluster/identity.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';
@@ -100,14 +100,14 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   };
   try {
     const summary = await runInterruptibly(restorer.verify(), signal, showProgress);
-    const identity = ClusterIdentity.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
+    const identity = ClusterMetadata.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
     const epochMs = Date.now();
     for (const nodeId of identity.initialMembers) {
       const work = restorer.restore({
         directory: identity.getNodeDirectory(nodeId),
         nodeId,
         initialMembers: identity.initialMembers,
-        cluster: identity.cluster,
+        cluster: identity.clusterName,
         engine,
         epochMs,
         newIncarnation: () => crypto.randomUUID(),
@@ -119,9 +119,10 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     if (existsSync(directory)) rmdirSync(directory);
     renameSync(temporaryDirectory, directory);
     progress.clear();
-    const { cluster } = identity;
-    if (args.has('json')) context.out.json({ ok: true, data: directory, cluster, nodes, engine, ...summary });
-    else printRestoreSummary(context, { directory, cluster, nodes, engine, ...summary });
+    const { clusterName } = identity;
+    if (args.has('json'))
+      context.out.json({ ok: true, data: directory, cluster: clusterName, nodes, engine, ...summary });
+    else printRestoreSummary(context, { directory, cluster: clusterName, nodes, engine, ...summary });
     if (summary.hadUsers) context.err.line(ETCD_AUTH_WARNING);
     if (summary.lacksChecksum) context.err.line(NO_CHECKSUM_WARNING);
     return EXIT.ok;

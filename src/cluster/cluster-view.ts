@@ -10,7 +10,7 @@ export function buildClusterView(
   nodes: readonly Omit<NodeView, 'memberRole'>[],
   { atMs, leader, links }: Pick<ClusterView, 'atMs' | 'leader' | 'links'>,
 ): ClusterView {
-  const members = findNewestConfigStatus(nodes)?.members;
+  const members = findStatusWithNewestConfig(nodes)?.members;
   // Until the first status arrives, every node counts as a voter.
   const getMemberRole = (id: number): NodeView['memberRole'] =>
     members === undefined ? 'voter' : (members.find((member) => member.id === id)?.role ?? 'none');
@@ -28,7 +28,7 @@ export function buildClusterView(
 }
 
 /** Returns the node status that has the newest configuration. If several statuses have it, the leader's status is preferred. */
-export function findNewestConfigStatus(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
+export function findStatusWithNewestConfig(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
   let newestStatus: NodeView['status'];
   for (const { status } of nodes) {
     if (status === undefined || status.members.length === 0) continue;

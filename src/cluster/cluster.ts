@@ -32,19 +32,19 @@ import { awaitLeader, compactHistory, resetCluster } from './shared-methods.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
-import { ClusterIdentity, NODES_DEFAULT } from './identity.ts';
+import { ClusterMetadata, NODES_DEFAULT } from './identity.ts';
 import { Listeners } from './listeners.ts';
-import { Members } from './members.ts';
+import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
-import { findNewestConfigStatus, buildClusterView } from './cluster-view.ts';
+import { findStatusWithNewestConfig, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
 import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 import {
-  ADD_VALIDATORS,
+  ADD_NODE_VALIDATORS,
   CLIENT_VALIDATORS,
-  REMOVE_VALIDATORS,
+  REMOVE_NODE_VALIDATORS,
   TIMEOUT_VALIDATORS,
   checkClusterOptions,
   createUnknownNodeError,
@@ -53,13 +53,13 @@ import {
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { toStartError } from './start-error.ts';
-import type { WorkerPlan } from './worker-handle.ts';
+import type { BaseWorkerConfig } from './worker-handle.ts';
 
 const VIEW_INTERVAL_MS = 100;
 const STOP_TIMEOUT_MS = 5000;
 const COMPACT_TIMEOUT_MS = 30_000;
 const DENO_UNSUPPORTED_MESSAGE =
-  'Cluster.start() needs Node.js: messages do not wake the threads of Deno. Run `npx oxide-kv serve`, and connect() to it';
+  'Cluster.start() needs Node.js: in Deno, messages do not wake worker threads. Run `npx oxide-kv serve`, and connect() to it';
 
 /**
  * A real cluster inside this process, with one worker thread and one data directory per node. Create it with {@link
@@ -88,12 +88,12 @@ export class Cluster implements ClusterHandle {
   );
   /** Any local program can connect to a peer port, so the nodes prove to each other that they know this secret. */
   readonly #secret: Uint8Array = crypto.getRandomValues(new Uint8Array(32));
-  readonly #members: Members;
+  readonly #membership: MembershipManager;
   /** The nodes, in ascending order of id. */
   #nodes: SupervisedNode[] = [];
   /** The lock of `dataDir` itself. Each node's directory has a separate lock. */
   #lock: DirectoryLock | undefined;
-  #identity: ClusterIdentity | undefined;
+  #metadata: ClusterMetadata | undefined;
   #clientPorts: ClientPorts | undefined;
   readonly #clients: Map<StoreClient, PortTransport> = new Map();
   /** {@link reset} and {@link compactHistory} share this client, so that they open only one session. */
@@ -101,7 +101,7 @@ export class Cluster implements ClusterHandle {
   readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
   #leaderId = 0;
-  #isHoldingWatches = false;
+  #areWatchesHeld = false;
   #compactedRevision = 0;
   #refreshTimer: NodeJS.Timeout | undefined;
   #stopPromise: Promise<void> | undefined;
@@ -113,11 +113,11 @@ export class Cluster implements ClusterHandle {
     this.dataDir = dataDir;
     this.#options = options;
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
-    this.#members = new Members({
+    this.#membership = new MembershipManager({
       startNode: () => this.#startNode(),
       discardNode: (id, keepData) => this.#discardNode(id, keepData),
       createClient: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
-      getViewConfigIndex: () => findNewestConfigStatus(this.#nodes)?.raft.configIndex ?? 0,
+      getViewConfigIndex: () => findStatusWithNewestConfig(this.#nodes)?.raft.configIndex ?? 0,
       getBaseDelayMs: () => this.baseDelayMs,
       clock: SYSTEM_CLOCK,
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
@@ -170,27 +170,27 @@ export class Cluster implements ClusterHandle {
   }
 
   async addNode(options: AddNodeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#members.add(checkOptions('addNode()', options, ADD_VALIDATORS)));
+    return this.node(await this.#membership.add(checkOptions('addNode()', options, ADD_NODE_VALIDATORS)));
   }
 
   async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
-    const checkedOptions = checkOptions('removeNode()', options, REMOVE_VALIDATORS);
-    await this.#members.remove(this.node(id).id, checkedOptions);
+    const checkedOptions = checkOptions('removeNode()', options, REMOVE_NODE_VALIDATORS);
+    await this.#membership.remove(this.node(id).id, checkedOptions);
   }
 
   async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
-    const checkedOptions = checkOptions('replaceNode()', options, REMOVE_VALIDATORS);
-    return this.node(await this.#members.replace(this.node(id).id, checkedOptions));
+    const checkedOptions = checkOptions('replaceNode()', options, REMOVE_NODE_VALIDATORS);
+    return this.node(await this.#membership.replace(this.node(id).id, checkedOptions));
   }
 
   async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
     const checkedOptions = checkOptions('promoteNode()', options, TIMEOUT_VALIDATORS);
-    await this.#members.promote(this.node(id).id, checkedOptions);
+    await this.#membership.promote(this.node(id).id, checkedOptions);
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
     const checkedOptions = checkOptions('transferLeader()', options, TIMEOUT_VALIDATORS);
-    return this.node(await this.#members.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions));
+    return this.node(await this.#membership.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions));
   }
 
   partition(groups: readonly (readonly number[])[]): void {
@@ -254,7 +254,7 @@ export class Cluster implements ClusterHandle {
 
   async #injectWatchFault(fault: WatchFault): Promise<void> {
     this.#checkRunning();
-    if (fault !== 'disconnect') this.#isHoldingWatches = fault === 'hold';
+    if (fault !== 'disconnect') this.#areWatchesHeld = fault === 'hold';
     await Promise.all(this.#nodes.map((node) => node.injectWatchFault(fault, this.#compactedRevision)));
   }
 
@@ -292,7 +292,7 @@ export class Cluster implements ClusterHandle {
   async reset(): Promise<void> {
     this.#checkRunning();
     this.#maintenanceClient ??= this.#createStoreClient();
-    if (this.#isHoldingWatches) await this.releaseWatches();
+    if (this.#areWatchesHeld) await this.releaseWatches();
     await resetCluster(this, this.#maintenanceClient);
   }
 
@@ -310,7 +310,7 @@ export class Cluster implements ClusterHandle {
     return { ...view, transport: this.#options.transport ?? 'channel' };
   }
 
-  /** For the dashboard, and not a part of the stable API: see `ShownCluster.readKeyspace`. */
+  /** Reads a node's state machine directly, for the dashboard. It is not part of the stable API. */
   async readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
     return this.#nodes.find((node) => node.id === id)?.readKeyspace(query);
   }
@@ -342,20 +342,20 @@ export class Cluster implements ClusterHandle {
     this.#lock = await DirectoryLock.take(this.dataDir);
     const warning = checkDirectorySync(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
-    // The ports are reserved before `cluster.json` is written. Otherwise, a start that fails on a taken port would leave that
+    // The ports are reserved before `clusterName.json` is written. Otherwise, a start that fails on a taken port would leave that
     // file behind, and the number of nodes could no longer be changed.
     if (clientPorts !== undefined && clientPorts !== false) {
-      const highestId = ClusterIdentity.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
+      const highestId = ClusterMetadata.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
     }
-    this.#identity = ClusterIdentity.open(fs, this.dataDir, nodes, engine);
+    this.#metadata = ClusterMetadata.open(fs, this.dataDir, nodes, engine);
     const portNotice = this.#clientPorts?.notice ?? '';
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
-    const { initialMembers, ids } = this.#identity;
-    this.#nodes = ids.map((id) => this.#createNode(this.#createPlan(id, initialMembers)));
+    const { initialMembers, nodeIds } = this.#metadata;
+    this.#nodes = nodeIds.map((id) => this.#createNode(this.#createWorkerSettings(id, initialMembers)));
     // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
-    await awaitAll(this.#nodes.map((node) => node.lockDirectory()));
-    await awaitAll(this.#nodes.map((node) => node.start()));
+    await settleAllOrThrow(this.#nodes.map((node) => node.lockDirectory()));
+    await settleAllOrThrow(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
     this.#refreshTimer = setInterval(() => {
@@ -364,16 +364,16 @@ export class Cluster implements ClusterHandle {
     }, VIEW_INTERVAL_MS);
     if (this.#clientPorts === undefined) this.#refreshTimer.unref();
     this.#refresh();
-    assert(this.#nodes.length >= ids.length, 'A node was lost while starting');
+    assert(this.#nodes.length >= nodeIds.length, 'A node was lost while starting');
   }
 
-  #createPlan(id: number, initialMemberIds: readonly number[]): WorkerPlan {
-    const { cluster, engine } = defined(this.#identity, 'identity of a started cluster');
+  #createWorkerSettings(id: number, initialMemberIds: readonly number[]): BaseWorkerConfig {
+    const { clusterName, engine } = defined(this.#metadata, 'metadata of a started cluster');
     const links = this.#links.buffer;
     return {
       id,
       voters: initialMemberIds.includes(id) ? initialMemberIds : [],
-      cluster,
+      cluster: clusterName,
       engine,
       directory: join(this.dataDir, `node-${id}`),
       seed: `${this.#random.uint32()}/${id}`,
@@ -386,11 +386,11 @@ export class Cluster implements ClusterHandle {
     };
   }
 
-  #createNode(plan: WorkerPlan): SupervisedNode {
-    const { id } = plan;
+  #createNode(workerConfig: BaseWorkerConfig): SupervisedNode {
+    const { id } = workerConfig;
     this.#network.add(id);
     const node: SupervisedNode = new SupervisedNode({
-      plan,
+      workerConfig,
       autoRestart: this.#options.autoRestart ?? false,
       keepsProcessAlive: this.#clientPorts !== undefined,
       onChange: () => this.#refresh(),
@@ -413,10 +413,10 @@ export class Cluster implements ClusterHandle {
   /** Starts a node with a new data directory. The node then waits to be added to the cluster. */
   async #startNode(): Promise<SupervisedNode> {
     this.#checkRunning();
-    const id = defined(this.#identity, 'identity of a started cluster').allocateId(NODES_MAX);
+    const id = defined(this.#metadata, 'metadata of a started cluster').allocateId(NODES_MAX);
     const portNotice = await this.#clientPorts?.add(id);
     if (portNotice !== undefined) this.#addEvent(0, id, 'ports', portNotice);
-    const node = this.#createNode(this.#createPlan(id, []));
+    const node = this.#createNode(this.#createWorkerSettings(id, []));
     this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
       await node.lockDirectory();
@@ -433,7 +433,7 @@ export class Cluster implements ClusterHandle {
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
     // The node is marked as removed first, so that it is not started again even if the process crashes now.
-    this.#identity?.markRemoved(id);
+    this.#metadata?.markRemoved(id);
     await node.stop(STOP_TIMEOUT_MS);
     if (!keepData) rmSync(node.directory, { recursive: true, force: true });
     this.#nodes = this.#nodes.filter((each) => each !== node);
@@ -444,7 +444,7 @@ export class Cluster implements ClusterHandle {
 
   /** Connects a node that has just started to all other nodes and all clients. */
   #connect(node: SupervisedNode): void {
-    if (this.#isHoldingWatches) void node.injectWatchFault('hold', 0);
+    if (this.#areWatchesHeld) void node.injectWatchFault('hold', 0);
     if (this.#options.transport === 'tcp') this.#announcePeers();
     else this.#openChannels(node);
     for (const transport of this.#clients.values()) this.#attachClient(transport, node);
@@ -523,8 +523,8 @@ export class Cluster implements ClusterHandle {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
     const leaderId = this.#findLeader();
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
-    // On shutdown, the leader appends an entry that saves the lease clock. The leader stops first, so that the other nodes still
-    // receive that entry.
+    // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the other nodes
+    // still receive that entry.
     await this.#nodes.find(({ id }) => id === leaderId)?.stop(STOP_TIMEOUT_MS);
     await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
     this.#clientPorts?.close();
@@ -538,7 +538,7 @@ export class Cluster implements ClusterHandle {
 }
 
 /** Waits until all promises have settled, and then throws the first failure, if any. */
-async function awaitAll(promises: readonly Promise<void>[]): Promise<void> {
+async function settleAllOrThrow(promises: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(promises);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure !== undefined) throw failure.reason;

@@ -5,7 +5,7 @@ import type { PeerReachability } from '../net/socket.ts';
 const REPORT_AFTER_MS = 1000;
 /** If a majority is reachable, an election ends within this time. */
 const ELECTION_DURATION_MS_MAX = 3000;
-const REPEAT_INTERVAL_MS = 60_000;
+const NO_MAJORITY_REPORT_INTERVAL_MS = 60_000;
 
 interface ReachabilityEvent {
   readonly node: number;
@@ -50,7 +50,7 @@ export class ReachabilityMonitor {
       ...reconnectEvents,
       ...lostPeers.map(({ id, address, failureReason }) => ({
         node: id,
-        text: `is gone: ${address}: ${failureReason}`,
+        text: `is unreachable at ${address}: ${failureReason}`,
       })),
     ];
   }
@@ -71,11 +71,11 @@ export class ReachabilityMonitor {
     this.#leaderlessSinceMs ??= nowMs;
     const isTooEarly =
       nowMs - this.#leaderlessSinceMs < ELECTION_DURATION_MS_MAX ||
-      nowMs - this.#noMajorityReportedMs < REPEAT_INTERVAL_MS;
+      nowMs - this.#noMajorityReportedMs < NO_MAJORITY_REPORT_INTERVAL_MS;
     if (isTooEarly || unreachable.length === 0) return [];
     this.#noMajorityReportedMs = nowMs;
     for (const { id } of unreachable) this.#reportedPeers.add(id);
     const reasons = unreachable.map(({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`);
-    return [{ node: this.#ownId, text: `reaches no majority: ${reasons.join('; ')}` }];
+    return [{ node: this.#ownId, text: `cannot reach a majority: ${reasons.join('; ')}` }];
   }
 }

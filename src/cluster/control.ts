@@ -1,6 +1,6 @@
 /**
- * The control plane between the supervisor and a node's thread. Control calls use comlink, whereas Raft messages, client requests
- * and reports use separate ports.
+ * The control plane between a node's thread and its supervisor, which is the main thread that starts and stops the node. Control
+ * calls use comlink, whereas Raft messages, client requests and reports use separate message ports.
  */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
@@ -22,6 +22,7 @@ export interface WorkerConfig {
   readonly id: number;
   /** The initial members. The list is empty for a node that waits to be added. */
   readonly voters: readonly number[];
+  /** The name of the cluster. */
   readonly cluster: string;
   /** If undefined, the node uses the engine of its directory, or `memory` for a new directory. */
   readonly engine: EngineKind | undefined;
@@ -34,13 +35,16 @@ export interface WorkerConfig {
   readonly snapshotEntries: number;
   readonly historyRevisions?: number;
   readonly server: ClientPortSettings | undefined;
-  /** Threads use `channels` or `loopback` sockets, and share the table of link faults. Processes use `sockets`. */
+  /**
+   * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on 127.0.0.1), and
+   * share the table of link faults in `links`. Nodes in separate processes use `sockets`.
+   */
   readonly network:
     | { readonly kind: 'channels'; readonly links: SharedArrayBuffer }
     | { readonly kind: 'loopback'; readonly links: SharedArrayBuffer; readonly secret: Uint8Array }
     | {
         readonly kind: 'sockets';
-        readonly listen: Address;
+        readonly listenAddress: Address;
         /** The shared secret. A process that lacks it cannot impersonate a node. */
         readonly secret?: Uint8Array;
         /** The address that is advertised to other nodes. */
@@ -50,7 +54,7 @@ export interface WorkerConfig {
       };
   /** Holds one Int32. The thread is frozen while that value is not 0. */
   readonly freezeFlag: SharedArrayBuffer;
-  /** The memory of the node's `SharedHardware`. */
+  /** The buffer of the node's `SharedHardwareFaults`, which holds the injected disk and clock faults. */
   readonly hardware: SharedArrayBuffer;
   readonly controlPort: MessagePort;
   readonly reportPort: MessagePort;
@@ -59,9 +63,9 @@ export interface WorkerConfig {
 /** The addresses at which a running thread listens. */
 export interface NodeAddresses {
   /** The `host:port` of the client port, or empty if there is none. */
-  readonly client: string;
+  readonly clientAddress: string;
   /** The peer port in a `loopback` network. The system chooses a new one at each start. */
-  readonly peer: Address | undefined;
+  readonly peerAddress: Address | undefined;
 }
 
 /**
@@ -84,7 +88,10 @@ export interface WorkerControl {
   attachClient(port: MessagePort): void;
   /** See `Node.readKeyspace`. */
   readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined;
-  /** See `WatchFaults.inject`. The node may not have applied the compaction to `compactedRevision` yet. */
+  /**
+   * Injects a fault into all watches (see `WatchFaults.inject`). `compactedRevision` is the cluster's latest compaction, which
+   * this node may not have applied yet.
+   */
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   applySharedState(): void;

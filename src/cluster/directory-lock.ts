@@ -4,8 +4,8 @@
  *
  * A contender (a process that wants the lock) connects to that socket. The kernel accepts the connection as long as the holder
  * lives, even if the holder is stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only
- * informative, since it means nothing in another container. A holder on another machine never responds, so no holder is
- * considered dead on a disk that other machines may use (`disk-kind.ts`).
+ * informative, since it means nothing in another container. A holder on another machine cannot be reached. So if other machines
+ * may use the disk, a holder counts as dead only if it ran on this machine since the last boot (`disk-kind.ts`).
  *
  * For mutual exclusion, a contender first listens on a socket, then renames the socket to a unique lock name in the directory,
  * and then probes all other lock files. The contender wins if none of them responds. A lock file is deleted only by its owner or
@@ -75,8 +75,9 @@ interface Claim {
 const fs = new NodeFileSystem();
 
 /**
- * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. If the lock file is deleted meanwhile,
- * for example by a cleaner of temporary files, the file is restored in less time than another process needs to start.
+ * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. The lock file may be deleted meanwhile,
+ * for example by a cleaner of temporary files. It is then restored quickly, before another process has had time to start and take
+ * the lock.
  */
 export class DirectoryLock {
   readonly #directory: string;
@@ -155,7 +156,7 @@ async function contendForLock(directory: string): Promise<Claim> {
 /** Finds the process that uses a directory, as far as this machine can detect it. The directory is not modified. */
 export async function findLockHolder(directory: string): Promise<LockHolder | undefined> {
   const contenders = await probeAll(directory, listLockFiles(directory));
-  return contenders.find(({ probeResult }) => probeResult === 'held' || probeResult === 'silent');
+  return contenders.find(({ probeResult }) => probeResult === 'held' || probeResult === 'unconfirmed');
 }
 
 /** Returns whether the directory has lock files whose owners are all certainly dead. The directory is not modified. */
@@ -178,7 +179,7 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
         removeTemporarySockets(directory);
         return claim;
       }
-      const holder = contenders.find(({ probeResult }) => probeResult !== 'silent');
+      const holder = contenders.find(({ probeResult }) => probeResult !== 'unconfirmed');
       if (holder !== undefined || performance.now() > deadlineMs)
         throw createInUseError(directory, holder ?? firstContender);
       if (claim !== undefined && firstContender !== undefined && firstContender.name < ownName) {
@@ -282,7 +283,7 @@ async function contendForPipe(directory: string, deadlineMs: number): Promise<Cl
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\'))
     throw new StorageError(
-      `Cannot lock data directory "${directory}": other machines can reach it, and may use it unnoticed; choose one on a disk of this machine`,
+      `Cannot lock data directory "${directory}": it is on a network share, where other machines could use it unnoticed; choose a directory on a local disk`,
     );
   const state = { isHeld: false };
   const pipe = `\\\\.\\pipe\\oxide-kv-${crc32(encodeUtf8(path.toLowerCase())).toString(16)}`;
@@ -300,13 +301,16 @@ async function contendForPipe(directory: string, deadlineMs: number): Promise<Cl
 /** Creates the error for a directory that is in use. `contender` is undefined if the other process is unknown. */
 function createInUseError(directory: string, contender: Contender | undefined): StorageError {
   const prefix = `Cannot open data directory "${directory}": `;
-  if (contender === undefined) return new StorageError(`${prefix}it is in use by another process; stop that first`);
+  if (contender === undefined)
+    return new StorageError(`${prefix}it is in use by another process; stop that process first`);
   const { probeResult } = contender;
   const holderText = formatHolder(contender);
-  if (probeResult === 'held' || probeResult === 'silent')
-    return new StorageError(`${prefix}it is in use by ${holderText}; stop that first, or choose another directory`);
+  if (probeResult === 'held' || probeResult === 'unconfirmed')
+    return new StorageError(
+      `${prefix}it is in use by ${holderText}; stop that process first, or choose another directory`,
+    );
   return new StorageError(
-    `${prefix}it was in use by ${holderText}, and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
+    `${prefix}it was in use by ${holderText}, and this machine cannot tell whether that process is still running; if you are sure that it is not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
   );
 }
 

@@ -37,13 +37,13 @@ const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
 export function readMountId(path: string): string {
   const { dev } = statSync(path);
   if (isLocal(path, dev)) return LOCAL_MOUNT_ID;
-  return `${readKernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
+  return `${readMachineBootId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
 }
 
 /** Returns a warning if the disk of `path` cannot sync directories. The path must exist. */
 export function checkDirectorySync(path: string): string | undefined {
   if (syncDirectory(path)) return undefined;
-  return `The disk of "${path}" cannot sync directories, as network drives and shared folders often cannot: a power cut may lose new files, and acknowledged writes with them`;
+  return `The disk of "${path}" cannot sync directories, which is common for network drives and shared folders: a power cut may lose new files, including acknowledged writes`;
 }
 
 function isLocal(path: string, device: number): boolean {
@@ -53,7 +53,7 @@ function isLocal(path: string, device: number): boolean {
 }
 
 /** Returns an id of the machine's current boot, which is the same in all its containers. */
-function readKernelId(): string {
+function readMachineBootId(): string {
   try {
     return process.platform === 'linux'
       ? readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()

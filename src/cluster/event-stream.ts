@@ -11,7 +11,7 @@ import type { ClusterEvent, EventDetail } from './view.ts';
 const STALL_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
 const HISTORY_MAX = 200;
-/** The kinds of events that a node without a majority repeats. */
+/** The kinds of events that a node emits over and over while it cannot reach a majority. */
 const REPEATING_KINDS: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
 /** The maximum number of texts whose repetitions are counted. When it is reached, all counts restart. */
 const COUNTED_TEXTS_MAX = 1000;
@@ -73,7 +73,7 @@ export class EventStream {
     this.#emitUntil(Infinity);
   }
 
-  /** Drops the events after `atMs`, because the run was rewound to that time. */
+  /** Drops the events after `atMs`, because the simulation was rewound to that time. */
   discardAfter(atMs: number): void {
     this.#history = this.#history.filter((event) => event.atMs <= atMs);
     this.#repetitions.clear();
@@ -107,7 +107,8 @@ export class EventStream {
       for (const [key, { nodes }] of this.#repetitions) if (nodes.has(node)) this.#repetitions.delete(key);
     }
     if (!REPEATING_KINDS.has(kind)) return event;
-    // The nodes of a minority partition report `noQuorum` in turn, so it is counted for the whole group.
+    // The nodes of a minority partition take turns reporting `noQuorum`, so the event is attributed to the whole cluster (node 0)
+    // and has a single count.
     const attributedEvent = kind === 'noQuorum' ? { ...event, node: 0 } : event;
     const key = `${attributedEvent.node} ${text}`;
     const repetition = this.#repetitions.get(key);

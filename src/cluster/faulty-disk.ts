@@ -1,13 +1,13 @@
 /** The file system of a real node, with the disk faults that `ClusterNode.setDisk` injects. */
 import { StorageError } from '../lib/errors.ts';
 import { type File, NodeFileSystem } from '../storage/fs.ts';
-import type { SharedHardware } from './hardware.ts';
+import type { SharedHardwareFaults } from './hardware.ts';
 
 /** While the disk is healthy, the only overhead is one or two accesses to shared memory per call. */
 export class FaultyFileSystem extends NodeFileSystem {
-  readonly #hardware: SharedHardware;
+  readonly #hardware: SharedHardwareFaults;
 
-  constructor(hardware: SharedHardware) {
+  constructor(hardware: SharedHardwareFaults) {
     super();
     this.#hardware = hardware;
   }
@@ -30,14 +30,14 @@ export class FaultyFileSystem extends NodeFileSystem {
 class FaultyFile implements File {
   readonly #file: File;
   readonly #path: string;
-  readonly #hardware: SharedHardware;
+  readonly #hardware: SharedHardwareFaults;
   /**
    * Disk space is allocated up to this offset, so writes below it succeed even on a full disk. Growing the file with `truncate`
    * allocates no space.
    */
   #allocatedBytes: number;
 
-  constructor(file: File, path: string, hardware: SharedHardware) {
+  constructor(file: File, path: string, hardware: SharedHardwareFaults) {
     this.#file = file;
     this.#path = path;
     this.#allocatedBytes = file.size();

@@ -7,7 +7,10 @@ import type { Hardware } from './view.ts';
 /** A slow disk delays each sync by this time, which is more than two heartbeat intervals. */
 export const SLOW_SYNC_MS = 120;
 
-/** The rates of clocks, relative to true time. Leases and locks tolerate `gaining` and `losing`, but not `fast` and `slow`. */
+/**
+ * The rate of each kind of clock, relative to real time. Leases and locks tolerate `gaining` and `losing`, but not `fast` and
+ * `slow`.
+ */
 export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
   normal: 1,
   fast: 10,
@@ -38,13 +41,13 @@ const FAILING = DISK_STATES.indexOf('failing');
 /**
  * An internal state: a `failing` disk has failed its one sync, but the supervisor has not yet seen the node report the failure.
  */
-const FAILED = DISK_STATES.length;
+const SYNC_FAILED = DISK_STATES.length;
 
 /**
  * The state of a real node's disk and clock, in shared memory. The supervisor sets it, and the node's threads read it. It
  * survives restarts of the threads.
  */
-export class SharedHardware implements Hardware {
+export class SharedHardwareFaults implements Hardware {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
@@ -56,7 +59,7 @@ export class SharedHardware implements Hardware {
 
   get disk(): Hardware['disk'] {
     const state = Atomics.load(this.#cells, DISK_CELL);
-    return state === FAILED ? 'failing' : at(DISK_STATES, state);
+    return state === SYNC_FAILED ? 'failing' : at(DISK_STATES, state);
   }
 
   set disk(state: Hardware['disk']) {
@@ -81,11 +84,11 @@ export class SharedHardware implements Hardware {
 
   /** Returns whether this sync must fail. A failing disk fails exactly one sync, whichever thread makes it. */
   consumeSyncFailure(): boolean {
-    return Atomics.compareExchange(this.#cells, DISK_CELL, FAILING, FAILED) === FAILING;
+    return Atomics.compareExchange(this.#cells, DISK_CELL, FAILING, SYNC_FAILED) === FAILING;
   }
 
   /** Makes a failing disk healthy again if it has failed its sync. */
   recoverFromFailure(): void {
-    Atomics.compareExchange(this.#cells, DISK_CELL, FAILED, HEALTHY);
+    Atomics.compareExchange(this.#cells, DISK_CELL, SYNC_FAILED, HEALTHY);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * `cluster.json` in the data directory records the cluster's name (which nodes check on their peers), the number of initial members,
+ * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number of initial members,
  * the used ids, the storage engine, and the number of simulated runs. The current members are in the logs of the nodes.
  *
  *   {"format":2,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
@@ -40,7 +40,7 @@ const validateRecord = expectFields({
 type ClusterRecord = ReturnType<typeof validateRecord>;
 
 /** The `cluster.json` of one data directory. Every change is durable when its method returns. */
-export class ClusterIdentity {
+export class ClusterMetadata {
   readonly #fs: FileSystem;
   readonly #dataDir: string;
   /** Whether `open()` has just created the file, because the directory held no cluster. */
@@ -69,7 +69,7 @@ export class ClusterIdentity {
     nodeCount: number | undefined,
     engine?: EngineKind,
     name: string = crypto.randomUUID(),
-  ): ClusterIdentity {
+  ): ClusterMetadata {
     fs.makeDirectory(dataDir);
     const path = `${dataDir}/${FILE_NAME}`;
     if (!fs.exists(path)) {
@@ -89,13 +89,13 @@ export class ClusterIdentity {
         engine: engine ?? 'memory',
         runs: 0,
       };
-      const identity = new ClusterIdentity(fs, dataDir, record, true);
-      identity.#write(record);
-      return identity;
+      const metadata = new ClusterMetadata(fs, dataDir, record, true);
+      metadata.#write(record);
+      return metadata;
     }
     const record = parseRecord(readTextFile(fs, path), dataDir);
-    const existing = new ClusterIdentity(fs, dataDir, record, false);
-    const currentCount = existing.ids.length;
+    const existing = new ClusterMetadata(fs, dataDir, record, false);
+    const currentCount = existing.nodeIds.length;
     if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== currentCount) {
       const initialCountText = currentCount === record.nodes ? '' : `, which began with ${record.nodes}`;
       throw new StorageError(
@@ -115,8 +115,8 @@ export class ClusterIdentity {
     try {
       const path = `${dataDir}/${FILE_NAME}`;
       if (fs.exists(path)) {
-        const existing = new ClusterIdentity(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
-        return Math.max(0, ...existing.ids);
+        const existing = new ClusterMetadata(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
+        return Math.max(0, ...existing.nodeIds);
       }
     } catch {
       // `open` will throw the same error.
@@ -125,7 +125,7 @@ export class ClusterIdentity {
   }
 
   /** The name of the cluster. Nodes reject peers that have a different name. */
-  get cluster(): string {
+  get clusterName(): string {
     return this.#record.cluster;
   }
 
@@ -138,8 +138,11 @@ export class ClusterIdentity {
     return Array.from({ length: this.#record.nodes }, (_, i) => i + 1);
   }
 
-  /** The ids of the nodes to start: the initial members and all later nodes that have a directory here, except removed ones. */
-  get ids(): readonly number[] {
+  /**
+   * The ids of the nodes to start. These are the initial members and the later nodes that have a directory here. Removed nodes
+   * are left out.
+   */
+  get nodeIds(): readonly number[] {
     const { removed } = this.#record;
     const ids = new Set(this.initialMembers);
     for (const entry of this.#fs.list(this.#dataDir)) {
@@ -176,8 +179,8 @@ export class ClusterIdentity {
   }
 
   /**
-   * Lowers `nextId` while the highest used id belongs to a removed node whose directory is gone, so that these ids are allocated
-   * again.
+   * Makes the highest ids available again. It lowers `nextId` as long as the highest used id belongs to a removed node whose
+   * directory has been deleted.
    */
   releaseRemovedIds(): void {
     const { removed } = this.#record;

@@ -5,23 +5,26 @@ import { resolve } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 
-/** The longest portable socket path (macOS allows 104 bytes with the final zero, Linux 108). Node.js truncates the rest. */
+/**
+ * The longest portable socket path (macOS allows 104 bytes including the terminating zero, and Linux 108). Node.js truncates
+ * longer paths.
+ */
 const PATH_BYTES_MAX = 103;
 /**
- * How long a probe waits for a live process to respond. Many short attempts would fill the listen backlog of a stopped process.
- * macOS would then refuse connections, and the process would appear to be dead.
+ * How long a probe waits for a live process to respond. The timeout is long because many short probes would fill the listen
+ * backlog of a stopped process. macOS would then refuse connections, and the process would appear to be dead.
  */
 const PROBE_TIMEOUT_MS = 3000;
 
 /**
  * The result of connecting to a holder:
  * - `held`: the process has confirmed that it holds the lock.
- * - `silent`: the kernel accepted the connection, but the process did not confirm. It may be busy, stopped or exiting.
+ * - `unconfirmed`: the kernel accepted the connection, but the process did not confirm. It may be busy, stopped or exiting.
  * - `dead`: no process on this machine listens on the socket.
  * - `gone`: the file no longer exists.
  * - `unknown`: the connection failed for another reason, such as missing permission.
  */
-export type ProbeResult = 'held' | 'silent' | 'dead' | 'gone' | 'unknown';
+export type ProbeResult = 'held' | 'unconfirmed' | 'dead' | 'gone' | 'unknown';
 
 const RESULT_BY_ERROR_CODE: Readonly<Record<string, ProbeResult>> = {
   ECONNREFUSED: 'dead',
@@ -29,10 +32,10 @@ const RESULT_BY_ERROR_CODE: Readonly<Record<string, ProbeResult>> = {
   ENOTSOCK: 'dead',
   ENOENT: 'gone',
   // The backlog is full, because the process does not accept connections.
-  EAGAIN: 'silent',
+  EAGAIN: 'unconfirmed',
   // The process has exited or stopped listening meanwhile, which the next attempt will show.
-  ECONNRESET: 'silent',
-  EPIPE: 'silent',
+  ECONNRESET: 'unconfirmed',
+  EPIPE: 'unconfirmed',
 };
 
 /** Listens on a new socket, which does not keep the process alive. `isHeld` tells whether to confirm that the lock is held. */
@@ -53,7 +56,7 @@ export async function listenAt(path: string, isHeld: () => boolean): Promise<Ser
 export async function probe(path: string): Promise<ProbeResult> {
   const tryConnect = (address: string): Promise<ProbeResult> =>
     new Promise((resolveProbe) => {
-      let result: ProbeResult = 'silent';
+      let result: ProbeResult = 'unconfirmed';
       const socket = connect(address);
       const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
       socket.on('data', () => {

@@ -16,12 +16,12 @@ const POLL_INTERVAL_MS = 20;
 const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];
 /** How long to wait until the cluster's view (`ClusterHandle.view()`) shows a change. */
 const VIEW_WAIT_MS = 500;
-/** The timeout for removing a new node again after its addition has failed. */
+/** The timeout for removing a new node after the attempt to add it has failed. */
 const UNDO_TIMEOUT_MS = 2000;
-/** On slow links, `UNDO_TIMEOUT_MS` is extended by the delay of this many messages. */
-const UNDO_MESSAGE_COUNT = 12;
+/** `UNDO_TIMEOUT_MS` is extended by this many link delays, so that it also suffices on slow links. */
+const UNDO_LINK_DELAY_COUNT = 12;
 
-export interface MembersHost {
+export interface MembershipHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
   startNode(): Promise<Pick<ClusterNode, 'id'>>;
   discardNode(id: number, keepData: boolean): Promise<void>;
@@ -35,11 +35,11 @@ export interface MembersHost {
   readonly logAction: LogAction;
 }
 
-export class Members {
-  readonly #host: MembersHost;
+export class MembershipManager {
+  readonly #host: MembershipHost;
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(host: MembersHost) {
+  constructor(host: MembershipHost) {
     this.#host = host;
   }
 
@@ -50,7 +50,7 @@ export class Members {
       try {
         await change.commit([{ kind, node: id, address: '' }], (status) => findMemberRole(status, id) !== undefined);
         if (!learner)
-          await change.waitUntil(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
+          await change.waitUntil(`node ${id} became a voter`, (status) => findMemberRole(status, id) === 'voter');
       } catch (error) {
         await this.#undoAdd(id);
         throw error;
@@ -116,7 +116,7 @@ export class Members {
    * voter already.
    */
   async #undoAdd(id: number): Promise<void> {
-    const timeoutMs = UNDO_TIMEOUT_MS + UNDO_MESSAGE_COUNT * (this.#host.getBaseDelayMs?.() ?? 0);
+    const timeoutMs = UNDO_TIMEOUT_MS + UNDO_LINK_DELAY_COUNT * (this.#host.getBaseDelayMs?.() ?? 0);
     const client = this.#host.createClient(timeoutMs);
     try {
       const isGone = (status: NodeStatus): boolean => findMemberRole(status, id) === undefined;
@@ -125,7 +125,7 @@ export class Members {
       return this.#host.logAction(
         id,
         { kind: 'removeFailed' },
-        'could not be removed again: the cluster does not answer',
+        'could not be removed after the attempt to add it failed: the cluster is not responding',
       );
     } finally {
       await client.close();
@@ -256,7 +256,7 @@ class MembershipChange {
   /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
   async #isCommitted(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
     if (!isDone(await this.fetchStatus())) return false;
-    await this.waitUntil('the change of members was committed', ({ raft }) => raft.commit >= raft.configIndex);
+    await this.waitUntil('the membership change was committed', ({ raft }) => raft.commit >= raft.configIndex);
     return isDone(await this.fetchStatus());
   }
 

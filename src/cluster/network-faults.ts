@@ -145,7 +145,7 @@ export class NetworkFaults {
 }
 
 function describeLinkFaults(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {
-  if (blocked) return `does not reach n${to} any more`;
+  if (blocked) return `can no longer reach n${to}`;
   const lossTexts = loss > 0 ? [`loses ${Math.round(100 * loss)} % of its messages`] : [];
   const delayTexts = delayMs > 0 ? [`is ${delayMs} ms slower`] : [];
   const faults = [...lossTexts, ...delayTexts].join(' and ');

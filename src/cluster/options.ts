@@ -1,4 +1,4 @@
-/** Validates the options of a cluster in this process, and supplies their defaults. */
+/** Validates the options of an in-process cluster, and supplies their defaults. */
 import { OxideError } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions, omitUndefined } from '../lib/options.ts';
 import {
@@ -31,7 +31,7 @@ export type NodeSettings = Pick<
 
 const ELECTION_MS_DEFAULT = 250;
 const HEARTBEAT_MS_MAX = 50;
-/** The longest delay of a timer. A timer with a longer delay fires at once. */
+/** The longest delay that `setTimeout` supports. With a longer delay, the timer fires at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const validateNonEmptyText = expectText(/[^]/);
 const validateTimeout = expectNumber(1, TIMER_MS_MAX);
@@ -87,12 +87,12 @@ export const CLIENT_VALIDATORS: OptionValidators<ClientOptions> = {
 /** The validators for methods whose only option is a timeout. */
 export const TIMEOUT_VALIDATORS: OptionValidators<MemberChangeOptions> = { timeoutMs: validateTimeout };
 
-export const ADD_VALIDATORS: OptionValidators<AddNodeOptions> = {
+export const ADD_NODE_VALIDATORS: OptionValidators<AddNodeOptions> = {
   ...TIMEOUT_VALIDATORS,
   learner: expectBoolean,
 };
 
-export const REMOVE_VALIDATORS: OptionValidators<RemoveNodeOptions> = {
+export const REMOVE_NODE_VALIDATORS: OptionValidators<RemoveNodeOptions> = {
   ...TIMEOUT_VALIDATORS,
   keepData: expectBoolean,
 };
@@ -130,7 +130,7 @@ export function checkClusterOptions(rawOptions: ClusterOptions): ClusterOptions 
   throw new OxideError('bad_request', message);
 }
 
-/** Builds the part of a thread's configuration that follows from the options of its cluster. */
+/** Converts the cluster's options to the corresponding fields of a node's `WorkerConfig`. */
 export function createNodeSettings({
   leaseReads = false,
   snapshotEntries = 100_000,

@@ -19,7 +19,7 @@ function resolvePath(name: string): string {
   } catch (error) {
     if (getErrorCode(error) !== 'MODULE_NOT_FOUND') throw error;
   }
-  // A bundler has moved this code into another package, and the files are still in the package oxide-kv.
+  // This code was bundled into another package, so the file is looked up in the installed oxide-kv package.
   try {
     return createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name);
   } catch (cause) {

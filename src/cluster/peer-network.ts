@@ -1,4 +1,7 @@
-/** Connects a node to its peers, by MessagePorts or loopback sockets within a process, and by sockets between processes. */
+/**
+ * Connects a node to its peers. Nodes in one process use MessagePorts or loopback sockets. Nodes in separate processes use
+ * sockets.
+ */
 import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../lib/random.ts';
@@ -36,7 +39,10 @@ export class PeerNetwork {
     this.transport = this.#faultyTransport ?? innerTransport;
   }
 
-  /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
+  /**
+   * The state of the connections to peers in other processes. It is empty if the peers are threads of this process, because the
+   * supervisor already knows their state.
+   */
   get reachability(): readonly PeerReachability[] {
     return this.#config.network.kind === 'sockets' ? (this.#sockets?.reachability ?? []) : [];
   }
@@ -61,7 +67,7 @@ export class PeerNetwork {
     this.#sockets = await SocketTransportClass.listen({
       self: id,
       runId: node.runId,
-      ...(network.kind === 'sockets' ? network.listen : { host: LOOPBACK, port: 0 }),
+      ...(network.kind === 'sockets' ? network.listenAddress : { host: LOOPBACK, port: 0 }),
       secret: network.secret,
       peers: listPeers(this.#config, node.contacts),
       onReceive,
@@ -85,7 +91,10 @@ export class PeerNetwork {
     this.#sockets?.setPeers(peers);
   }
 
-  /** Dials the members of a new configuration, if they are other processes. Threads learn their peers from the supervisor. */
+  /**
+   * Dials the members of a new configuration if they run in other processes. In an in-process cluster, the supervisor calls
+   * `setPeers` instead.
+   */
   dialContacts(contacts: readonly Contact[] | undefined): void {
     if (this.#config.network.kind === 'sockets') this.setPeers(listPeers(this.#config, contacts));
   }
@@ -101,7 +110,9 @@ export class PeerNetwork {
   }
 }
 
-/** Wraps the transport in the link faults that the supervisor sets. Returns undefined for a node in a process of its own. */
+/**
+ * Wraps the transport so that the supervisor can inject link faults. Returns undefined for a node that runs in its own process.
+ */
 function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): FaultyTransport | undefined {
   if (network.kind === 'sockets') return undefined;
   return new FaultyTransport({
@@ -114,9 +125,9 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
 }
 
 /**
- * Lists the peers to dial. A member can have two addresses: one from the command line and one from the log. The first is
- * preferred for initial members, and the second for members that were added later. The other address is the fallback, since a
- * member may have moved. A node that waits to be added dials the nodes on its command line.
+ * Lists the peers to dial. A member can have two addresses: one from the command line and one from the log. The command-line
+ * address is preferred for initial members, and the logged address for members that were added later. The other address is the
+ * fallback, since a member may have moved. A node that has not joined the cluster yet dials the peers on its command line.
  */
 function listPeers({ network }: WorkerConfig, contacts: readonly Contact[] | undefined): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];

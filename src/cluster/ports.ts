@@ -8,11 +8,12 @@ import type { ClientPortSettings } from './control.ts';
 
 const DEFAULT_HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
-const BLOCKS_TRIED_MAX = 100;
+/** The maximum number of port ranges to try. Each range has one port per node. */
+const PORT_RANGES_MAX = 100;
 
 /**
- * How long a node's thread keeps trying to bind its port, because the supervisor may be late in releasing its reservation of that
- * port.
+ * How long a node's thread keeps trying to bind its port. The supervisor may still hold the port's reservation during the first
+ * attempts.
  */
 const PORT_HANDOVER_TIMEOUT_MS = 10_000;
 
@@ -34,21 +35,22 @@ export class ClientPorts {
   }
 
   /**
-   * Reserves a port for each id up to `nodeCount`. Throws `unavailable` if no block of free ports is found. With `strict`, it
+   * Reserves a port for each id up to `nodeCount`. Throws `unavailable` if no range of free ports is found. With `strict`, it
    * throws as soon as one port is taken.
    */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = DEFAULT_HOST, strict = false, forward = true } = options;
-    for (let block = 0; block < BLOCKS_TRIED_MAX; block++) {
-      const firstPort = basePort + block * nodeCount;
+    for (let rangeIndex = 0; rangeIndex < PORT_RANGES_MAX; rangeIndex++) {
+      const firstPort = basePort + rangeIndex * nodeCount;
       const lastPort = firstPort + nodeCount - 1;
       if (lastPort > PORT_MAX) break;
-      const notice = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
+      const notice =
+        rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
-      // The ports are reserved in ascending order, so that if two clusters compete for a block, the one that gets the first port
-      // gets the others too.
+      // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first port
+      // therefore gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++)
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       if (failure === undefined) return ports;
@@ -68,7 +70,7 @@ export class ClientPorts {
     if (failure === undefined) return undefined;
     if (this.#options.strict) throw new OxideError('unavailable', failure.message);
     await this.#reservePort(id, 0);
-    return `${failure.message}; its clients connect to another port`;
+    return `${failure.message}; the new node serves clients on another port`;
   }
 
   /** Frees a port, so that its server can listen on it. */

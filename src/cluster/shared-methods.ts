@@ -39,8 +39,8 @@ export async function resetCluster(
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
-    // The last status may be too old to show that a node's storage has failed, so every node with a failing or full disk is
-    // restarted too.
+    // A node's last status may predate the failure of its storage. Every node with a failing or full disk is therefore restarted,
+    // whatever its status says.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
   }
   // Wiped nodes are replaced. If all nodes were wiped, they are restarted instead, and form a new cluster.
@@ -55,12 +55,12 @@ export async function resetCluster(
     await cluster.removeNode(id, { keepData: false });
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
-  // `clear()` is not enough here, because it keeps the keys that mark a cluster as a shard.
+  // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.
   await Promise.all([client.deleteRange(ALL_KEYS, { keepsShardMark: false }), client.revokeAllLeases()]);
 }
 
 /**
- * Compacts the history before `revision`, by default before the current one.
+ * Discards the history before `revision`, which defaults to the current revision.
  *
  * @returns the oldest revision that is still readable
  * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet

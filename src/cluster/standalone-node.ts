@@ -14,7 +14,7 @@ import { ReachabilityMonitor } from './connectivity.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ClusterEvent } from './view.ts';
 import { toStartError } from './start-error.ts';
-import type { WorkerPlan } from './worker-handle.ts';
+import type { BaseWorkerConfig } from './worker-handle.ts';
 
 /** `leaseReads` must be the same on all nodes. */
 export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
@@ -29,7 +29,7 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   readonly clientListen?: string;
   /** At least `SECRET_BYTES_MIN` random bytes, the same on all nodes. Without a secret, any process can impersonate a node. */
   readonly secret?: Uint8Array;
-  /** All other initial members or, for a node that joins, some nodes of the cluster. */
+  /** For an initial member, all other initial members. For a node that joins, any nodes of the existing cluster. */
   readonly peers: readonly { readonly id: number; readonly addr: string }[];
   readonly dataDir: string;
   /**
@@ -39,7 +39,7 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   readonly clusterName?: string | undefined;
   /** Whether a node with a new data directory waits to be added to a cluster, instead of being an initial member. */
   readonly join?: boolean;
-  /** With `join`, whether this node was an initial member, was removed, and is now returning. */
+  /** Whether this node was an initial member, was removed, and is now rejoining. It applies only together with `join`. */
   readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
@@ -73,9 +73,9 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
   const exited = new Promise<string>((resolve) => {
     exit.resolve = resolve;
   });
-  const reportReachability = createPeerReporter(options.id, events);
+  const reportReachability = createReachabilityReporter(options.id, events);
   const node = new SupervisedNode({
-    plan: createPlan(options),
+    workerConfig: createWorkerConfig(options),
     autoRestart: false,
     keepsProcessAlive: true,
     onChange: emitEvents,
@@ -85,11 +85,12 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) exit.resolve?.(failure);
     },
-    // Membership changes get event level 1, the level of important events. The leader reports them too, but this process does not
-    // see the leader's events.
+    // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but its
+    // events are not visible in this process.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
     onDown: (willRestart) => (willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason)),
-    compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
+    compact: () =>
+      Promise.reject(new OxideError('unavailable', 'Send the compaction request to the client port of the node')),
   });
   events.add(options.id, {
     epochMs: startedMs,
@@ -116,7 +117,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
   };
 }
 
-function createPlan(options: StandaloneNodeOptions): WorkerPlan {
+function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
   const { id, addr, clientAddr, peers } = options;
   const settings = createNodeSettings(options);
   const isInitialMember = options.join !== true || options.wasInitialMember === true;
@@ -143,7 +144,7 @@ function createPlan(options: StandaloneNodeOptions): WorkerPlan {
     },
     network: {
       kind: 'sockets',
-      listen: parseAddress(options.listen ?? addr),
+      listenAddress: parseAddress(options.listen ?? addr),
       address: addr,
       ...omitUndefined({ secret: options.secret }),
       peers: peers.map((peer) => ({ id: peer.id, address: parseAddress(peer.addr) })),
@@ -152,7 +153,7 @@ function createPlan(options: StandaloneNodeOptions): WorkerPlan {
 }
 
 /** Returns a function that turns the reachability of peers in each report into events. */
-function createPeerReporter(ownId: number, events: EventStream): (report: WorkerReport) => void {
+function createReachabilityReporter(ownId: number, events: EventStream): (report: WorkerReport) => void {
   const monitor = new ReachabilityMonitor(ownId);
   return ({ reachability: peers, status }) => {
     const nowMs = performance.now();

@@ -1,7 +1,7 @@
-/** The error of a failed start. */
+/** Defines the error that is thrown when a node fails to start. */
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 
-/** The node could not be started: its directory is in use, its port is taken, its data are damaged… */
+/** The node could not be started, for example because its directory is in use, its port is taken, or its data is damaged. */
 export class StartError extends Error {
   override readonly name = 'StartError';
   /** The system's code (`EADDRINUSE`) or the name of the error's class (`CorruptionError`). */

@@ -12,10 +12,10 @@ import type { NodeAddresses } from './control.ts';
 import { DirectoryLock, emptyDirectory } from './directory-lock.ts';
 import type { WorkerReport } from './driver.ts';
 import type { EventReporter, PendingEvent } from './event-stream.ts';
-import { SharedHardware, checkClockState, checkDiskState } from './hardware.ts';
+import { SharedHardwareFaults, checkClockState, checkDiskState } from './hardware.ts';
 import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from './action-texts.ts';
 import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
-import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
+import { WorkerHandle, type BaseWorkerConfig } from './worker-handle.ts';
 
 const RESTART_DELAY_MS_MIN = 200;
 const RESTART_DELAY_MS_MAX = 10_000;
@@ -26,33 +26,34 @@ const RESTART_DELAY_MS_MAX = 10_000;
 const EARLY_CRASH_MS = 10_000;
 const EARLY_CRASHES_MAX = 3;
 
-/** The user interface waits no longer than this for a thread that has stalled, or was frozen during the call. */
-const READ_TIMEOUT_MS = 500;
-/** How long a thread may take to stop for a repair before it is terminated. */
-const REPAIR_STOP_TIMEOUT_MS = 2000;
 /**
- * A repair is a restart that the node itself requests. A node that needs more repairs than this within `REPAIR_WINDOW_MS` stays
- * down, since its disk is most likely broken.
+ * The timeout for reading the keyspace. It keeps the user interface responsive if the thread stalls or is frozen during the call.
  */
-const REPAIRS_MAX = 3;
-const REPAIR_WINDOW_MS = 600_000;
+const KEYSPACE_READ_TIMEOUT_MS = 500;
+/** When a node requests a restart, its thread has this long to stop before it is terminated. */
+const SELF_RESTART_STOP_TIMEOUT_MS = 2000;
+/**
+ * A node requests its own restart in order to recover from damaged data. If it does so more often than this within
+ * `SELF_RESTART_WINDOW_MS`, it stays down, since its disk is most likely broken.
+ */
+const SELF_RESTARTS_MAX = 3;
+const SELF_RESTART_WINDOW_MS = 600_000;
 
 export interface SupervisedNodeOptions {
-  readonly plan: WorkerPlan;
+  readonly workerConfig: BaseWorkerConfig;
   readonly autoRestart: boolean;
   readonly keepsProcessAlive: boolean;
   /** Called when the state has changed, so that the view can be refreshed at once. */
   readonly onChange: () => void;
   readonly onEvent: (event: PendingEvent) => void;
-  /** Called with each report, after `onEvent` has been called for all its events. */
+  /** Called with each report from the thread, after `onEvent` has been called for all events in that report. */
   readonly onReport: (report: WorkerReport) => void;
   /** Called when the server is about to listen, so that the reservation of the client port can be released. */
   readonly onPortOpening?: () => void;
-  /** Called when the thread is running and can be connected. */
+  /** Called when the thread is running and can be connected to its peers. */
   readonly onUp?: () => void;
   /**
-   * Called when the thread has ended. `willRestart` is true for a repair, in which the node restarts at once without its damaged
-   * data.
+   * Called when the thread has ended. `willRestart` is true if the node has requested a restart in order to discard damaged data.
    */
   readonly onDown: (willRestart: boolean) => void;
   /** See `ClusterNode.compact`. */
@@ -63,13 +64,13 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   readonly #options: SupervisedNodeOptions;
   /** The lock of the data directory, held across all starts of the thread. */
   #lock: DirectoryLock | undefined;
-  readonly #hardware: SharedHardware = new SharedHardware();
+  readonly #hardware: SharedHardwareFaults = new SharedHardwareFaults();
   #worker: WorkerHandle | undefined;
   #state: NodeState = 'stopped';
   #stateSinceMs: number = performance.now();
   /** Why the node is not running. It is empty while the node runs. */
   #reason = '';
-  #addresses: NodeAddresses = { client: '', peer: undefined };
+  #addresses: NodeAddresses = { clientAddress: '', peerAddress: undefined };
   #reportedUntilMs = Infinity;
   #status: NodeView['status'];
   #earlyCrashCount = 0;
@@ -77,9 +78,9 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /**
    * Settles when a restart that the node has requested is complete, that is, when the old thread has ended and the new one runs.
    */
-  #pendingRepair: Promise<void> | undefined;
+  #pendingSelfRestart: Promise<void> | undefined;
   /** The times of the recent restarts that the node has requested. */
-  #repairTimesMs: readonly number[] = [];
+  #selfRestartTimesMs: readonly number[] = [];
   /** Whether the node should run. It is false after the node was stopped on purpose. */
   #shouldRun = false;
   #isWiped = false;
@@ -89,11 +90,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   get id(): number {
-    return this.#options.plan.id;
+    return this.#options.workerConfig.id;
   }
 
   get directory(): string {
-    return this.#options.plan.directory;
+    return this.#options.workerConfig.directory;
   }
 
   get state(): NodeState {
@@ -105,12 +106,12 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   get client(): string {
-    return this.#addresses.client;
+    return this.#addresses.clientAddress;
   }
 
   /** The address of the node's peer port, if the threads are connected by sockets. It is only valid while the node is up. */
-  get peerAddress(): NodeAddresses['peer'] {
-    return this.#addresses.peer;
+  get peerAddress(): NodeAddresses['peerAddress'] {
+    return this.#addresses.peerAddress;
   }
 
   /** The last reported status. */
@@ -122,15 +123,22 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#worker === undefined ? Infinity : this.#reportedUntilMs;
   }
 
-  /** Whether the thread handles messages, either now or once it thaws. */
+  /** Whether the node is running or frozen. A frozen node handles its messages once it thaws. */
   get isUp(): boolean {
     return this.#state === 'running' || this.#state === 'frozen';
   }
 
-  /** Locks the data directory, before the first start. @throws StorageError when it is in use, or contains other files */
+  /**
+   * Locks the data directory. It must be called before the first start.
+   * @throws StorageError if the directory is in use or contains unrelated files
+   */
   async lockDirectory(): Promise<void> {
     this.#lock = await DirectoryLock.takeNodeDirectory(this.directory, () =>
-      this.#emitEvent(1, 'lock', `restores the lock of "${this.directory}": another program deletes files there`),
+      this.#emitEvent(
+        1,
+        'lock',
+        `restores the lock of "${this.directory}", because another program has deleted the lock file`,
+      ),
     );
   }
 
@@ -149,8 +157,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#setState('starting', '');
     const startedMs = performance.now();
     this.#reportedUntilMs = performance.timeOrigin + startedMs;
-    const plan = { ...this.#options.plan, hardware: this.#hardware.buffer };
-    const worker = new WorkerHandle(plan, {
+    const workerConfig = { ...this.#options.workerConfig, hardware: this.#hardware.buffer };
+    const worker = new WorkerHandle(workerConfig, {
       onPortOpening: () => this.#options.onPortOpening?.(),
       onReport: (report) => this.#handleReport(worker, report),
     });
@@ -179,8 +187,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
       // A concurrent call was waiting for the same thread to end, and has already started the next thread.
       if (this.#worker !== undefined) return void (await this.#worker.started);
     }
-    // The `restart` event needs the id of the new thread, so it is emitted after `start()`. Its time is taken before, so that it
-    // sorts before all events of the new thread.
+    // The `restart` event needs the id of the new thread, so it is emitted after `start()`. Its timestamp is taken before
+    // `start()`, so that it precedes all events of the new thread.
     const epochMs = performance.timeOrigin + performance.now();
     const started = this.start();
     const worker = this.#worker;
@@ -217,7 +225,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#requireLock();
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
-    await this.#pendingRepair;
+    await this.#pendingSelfRestart;
     // A concurrent call may start a new thread just as the current thread ends, hence the loop.
     while (this.#worker !== undefined) await this.#worker.terminate('wiped on purpose');
     this.#requireLock();
@@ -262,7 +270,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#lock = undefined;
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
-    await this.#pendingRepair;
+    await this.#pendingSelfRestart;
     await this.#worker?.stop(timeoutMs);
     lock?.release();
     this.#setState('stopped', '');
@@ -296,10 +304,10 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     if (this.#state === 'running') await settledCall;
   }
 
-  /** See `ShownCluster.readKeyspace`. */
+  /** See `InteractiveCluster.readKeyspace`. */
   async readKeyspace(query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
     if (this.#state !== 'running') return undefined;
-    return this.#worker?.call((control) => control.readKeyspace(query), READ_TIMEOUT_MS);
+    return this.#worker?.call((control) => control.readKeyspace(query), KEYSPACE_READ_TIMEOUT_MS);
   }
 
   /** Returns the view of the node, without the fields that the cluster adds from the network and the configuration. */
@@ -331,21 +339,24 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#reportedUntilMs = isPaused ? Infinity : untilMs;
     this.#options.onReport(report);
     if (hasLeadershipChanged) this.#options.onChange();
-    if (report.mustRestart) this.#pendingRepair = this.#repair(worker);
+    if (report.mustRestart) this.#pendingSelfRestart = this.#handleRestartRequest(worker);
   }
 
   /** Restarts the thread, so that the node recovers from its disk without the damaged data. This does not count as a crash. */
-  async #repair(worker: WorkerHandle): Promise<void> {
+  async #handleRestartRequest(worker: WorkerHandle): Promise<void> {
     const nowMs = performance.now();
-    this.#repairTimesMs = [...this.#repairTimesMs.filter((atMs) => atMs > nowMs - REPAIR_WINDOW_MS), nowMs];
+    this.#selfRestartTimesMs = [
+      ...this.#selfRestartTimesMs.filter((atMs) => atMs > nowMs - SELF_RESTART_WINDOW_MS),
+      nowMs,
+    ];
     this.#worker = undefined;
     this.#setState('starting', 'it must restart; see its events for the reason');
     this.#options.onDown(true);
     try {
-      await worker.stop(REPAIR_STOP_TIMEOUT_MS);
-      if (this.#repairTimesMs.length > REPAIRS_MAX)
+      await worker.stop(SELF_RESTART_STOP_TIMEOUT_MS);
+      if (this.#selfRestartTimesMs.length > SELF_RESTARTS_MAX)
         throw new StorageError(
-          `It had to restart ${this.#repairTimesMs.length} times in a row: see its events for the reason`,
+          `It had to restart ${this.#selfRestartTimesMs.length} times in a short period: see its events for the reason`,
         );
       // The node may have been stopped, wiped or restarted meanwhile.
       if (this.#shouldRun && this.#worker === undefined) await this.start();

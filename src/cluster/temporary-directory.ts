@@ -1,4 +1,7 @@
-/** Creates temporary directories that are removed at exit. After a kill or a power cut, abandoned-directories.ts removes them. */
+/**
+ * Creates temporary directories that are removed at exit. If the process is killed or the power fails, abandoned-directories.ts
+ * removes them later.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -46,7 +49,7 @@ function handleSignal(signal: NodeJS.Signals): void {
   removeAll();
   process.off(signal, handleSignal);
   process.kill(process.pid, signal);
-  // PID 1 of a container survives the signal. Its data has been deleted, so it must exit anyway.
+  // If this process is PID 1 of a container, the signal does not end it. It must still exit, because its data has been deleted.
   process.exit(128 + constants.signals[signal]);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Compacts the tables of a node on another thread, so that the node never waits for a compaction. Node.js ends that thread
- * together with the node's thread, so nothing writes to the directory afterwards.
+ * Compacts a node's LSM tables on a separate thread, so that the node never waits for a compaction. Node.js ends the compaction
+ * thread together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
 import { getErrorMessage, getExhaustedResource } from '../lib/errors.ts';
@@ -10,20 +10,23 @@ import { openPool } from './thread-pool.ts';
 /** An idle thread ends after this long. */
 const IDLE_TIMEOUT_MS = 30_000;
 
-/** `hardware` is the memory of the node's `SharedHardware`, or undefined for a disk without faults. */
 export interface CompactionTask {
   readonly job: CompactionJob;
-  readonly hardware: SharedArrayBuffer | undefined;
+  /**
+   * The shared buffer that holds the node's injected disk faults (see `SharedHardware`), or undefined if faults cannot be
+   * injected.
+   */
+  readonly diskFaults: SharedArrayBuffer | undefined;
 }
 
 export class ThreadCompactor implements Compactor {
   readonly #onResult: () => void;
-  readonly #hardware: SharedArrayBuffer | undefined;
+  readonly #diskFaults: SharedArrayBuffer | undefined;
   #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
 
   /** @param onResult called after each result, to wake the node */
-  constructor(onResult: () => void, hardware?: SharedArrayBuffer) {
-    this.#hardware = hardware;
+  constructor(onResult: () => void, diskFaults?: SharedArrayBuffer) {
+    this.#diskFaults = diskFaults;
     this.#onResult = onResult;
   }
 
@@ -44,7 +47,7 @@ export class ThreadCompactor implements Compactor {
   async #merge(job: CompactionJob): Promise<CompactionResult> {
     try {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_TIMEOUT_MS });
-      return await (await this.#pool).run({ job, hardware: this.#hardware });
+      return await (await this.#pool).run({ job, diskFaults: this.#diskFaults });
     } catch (error) {
       const message = `Cannot merge tables: ${getErrorMessage(error)}`;
       return { kind: 'failed', exhaustedResource: getExhaustedResource(error), message };

@@ -13,7 +13,7 @@ import { SNAPSHOT_SLICE_BYTES } from '../storage/snapshot-file.ts';
 import { listSegmentNumbers } from '../storage/wal/recovery.ts';
 import { readSegment, formatSegmentName } from '../storage/wal/segment.ts';
 
-/** A configuration is JSON, and has this field only if there is a witness. */
+/** Matches the first witness id in the JSON of a configuration. The field exists only if there is a witness. */
 const WITNESSES_PATTERN = /"witnesses":\[(\d+)/;
 
 /**
@@ -57,8 +57,8 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
 }
 
 /**
- * Finds the last configuration entry in the undamaged part of the log. Decoding is slow, so a log that mentions no witness is
- * skipped and the result is undefined. With `mustDecode`, the log is always decoded.
+ * Finds the last configuration entry in the undamaged part of the log. Because decoding is slow, it returns undefined at once if
+ * the log mentions no witness, unless `mustDecode` is true.
  */
 function findNewestConfig(fs: FileSystem, walDirectory: string, mustDecode: boolean): Entry | undefined {
   const segmentNumbers = fs.exists(walDirectory) ? listSegmentNumbers(fs, walDirectory) : [];

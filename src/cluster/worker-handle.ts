@@ -1,4 +1,7 @@
-/** A handle to one thread of a node. Calls reject when the thread exits, whereas comlink would leave them pending. */
+/**
+ * Controls the worker thread of a node. Pending calls reject when the thread exits, whereas plain comlink calls would never
+ * settle.
+ */
 import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
@@ -14,7 +17,7 @@ const CALL_TIMEOUT_MS = 10_000;
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
-export type WorkerPlan = Omit<WorkerConfig, 'freezeFlag' | 'hardware' | 'controlPort' | 'reportPort'>;
+export type BaseWorkerConfig = Omit<WorkerConfig, 'freezeFlag' | 'hardware' | 'controlPort' | 'reportPort'>;
 
 interface WorkerListener {
   /** See {@link StartMessage}. */
@@ -45,12 +48,12 @@ export class WorkerHandle {
   /** Resolves with the addresses of the node, or rejects with a {@link StartError}. */
   readonly started: Promise<NodeAddresses>;
 
-  constructor(plan: WorkerPlan & Pick<WorkerConfig, 'hardware'>, listener: WorkerListener) {
+  constructor(baseConfig: BaseWorkerConfig & Pick<WorkerConfig, 'hardware'>, listener: WorkerListener) {
     const controlChannel = new MessageChannel();
     const reportChannel = new MessageChannel();
     const freezeFlag = this.#freezeFlag.buffer;
     const config: WorkerConfig = {
-      ...plan,
+      ...baseConfig,
       controlPort: controlChannel.port2,
       reportPort: reportChannel.port2,
       freezeFlag,
@@ -59,9 +62,9 @@ export class WorkerHandle {
     this.#worker = new Worker(resolvePackageFile('#workers/node'), {
       workerData: config,
       transferList: [controlChannel.port2, reportChannel.port2],
-      name: `node ${plan.id}`,
-      // A thread runs compiled code and needs none of the process's flags. Some, such as `--input-type`, would keep it from
-      // starting.
+      name: `node ${baseConfig.id}`,
+      // The thread runs compiled code and needs none of the process's flags. Some flags, such as `--input-type`, would even
+      // prevent it from starting.
       execArgv: isDebug ? ['--enable-source-maps'] : [],
       // A thread's output must not reach the terminal. The output is read only after the thread has exited, since reading it
       // would keep the process alive.
@@ -101,7 +104,7 @@ export class WorkerHandle {
     return this.#isTerminated;
   }
 
-  /** Lets the process end while the thread runs, except during calls. */
+  /** Allows the process to exit while the thread is running, unless a call to the thread is pending. */
   unref(): void {
     this.#worker.unref();
     for (const port of this.#ports) port.unref();

@@ -3,7 +3,7 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
 import { Driver } from '../../src/cluster/driver.ts';
-import { SharedHardware } from '../../src/cluster/hardware.ts';
+import { SharedHardwareFaults } from '../../src/cluster/hardware.ts';
 import { NodeClock } from '../../src/lib/node-clock.ts';
 import type { Node } from '../../src/node/node.ts';
 
@@ -29,7 +29,7 @@ test('a node that always has work gets one turn per event loop iteration, even a
     network: { reachability: [] },
     freezeFlag: new Int32Array(1),
     clock: new NodeClock(),
-    hardware: new SharedHardware(),
+    hardware: new SharedHardwareFaults(),
     reportPort,
   };
   const driver: Driver = new Driver(options);

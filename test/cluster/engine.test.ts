@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { SharedHardware } from '../../src/cluster/hardware.ts';
+import { SharedHardwareFaults } from '../../src/cluster/hardware.ts';
 import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
 import { at } from '../../src/lib/assert.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
@@ -98,7 +98,7 @@ class CompactionFixture {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
   resultCount = 0;
-  readonly hardware = new SharedHardware();
+  readonly hardware = new SharedHardwareFaults();
   readonly compactor = new ThreadCompactor(() => {
     this.resultCount += 1;
   }, this.hardware.buffer);

@@ -3,7 +3,12 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { checkOptions } from '../../src/lib/options.ts';
-import { ADD_VALIDATORS, CLIENT_VALIDATORS, LINK_VALIDATORS, checkClusterOptions } from '../../src/cluster/options.ts';
+import {
+  ADD_NODE_VALIDATORS,
+  CLIENT_VALIDATORS,
+  LINK_VALIDATORS,
+  checkClusterOptions,
+} from '../../src/cluster/options.ts';
 
 /** The options are given as JSON to bypass the type checker. */
 test.each([
@@ -69,7 +74,7 @@ test('the other methods validate their options too', () => {
   expect(() => checkOptions('client()', JSON.parse('{"node":"1"}'), CLIENT_VALIDATORS)).toThrow(
     'client(): node is "1", expected a whole number, 1 or more',
   );
-  expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_VALIDATORS)).toThrow(
+  expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_NODE_VALIDATORS)).toThrow(
     'addNode(): learner is 1, expected true or false',
   );
   const withBigint: object = { node: 1n };

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ClusterIdentity } from '../../src/cluster/identity.ts';
+import { ClusterMetadata } from '../../src/cluster/identity.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { expectObject } from '../../src/lib/validate.ts';
@@ -18,7 +18,7 @@ function openCluster(format: number): void {
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-format-'));
   try {
     writeFileSync(join(directory, 'cluster.json'), JSON.stringify({ format }));
-    ClusterIdentity.open(new NodeFileSystem(), directory, undefined);
+    ClusterMetadata.open(new NodeFileSystem(), directory, undefined);
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -88,9 +88,9 @@ function checkOptionConflicts(args: Args): void {
 /** Returns the number of nodes in a data directory, or undefined if the directory does not hold a cluster yet. */
 async function countExistingNodes(dataDir: string | undefined): Promise<number | undefined> {
   if (dataDir === undefined) return undefined;
-  const { ClusterIdentity } = await import('../../cluster/identity.ts');
+  const { ClusterMetadata } = await import('../../cluster/identity.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
-  return ClusterIdentity.readHighestId(new NodeFileSystem(), resolve(dataDir));
+  return ClusterMetadata.readHighestId(new NodeFileSystem(), resolve(dataDir));
 }
 
 function readOptions(args: Args, nodes: number | undefined): ClusterOptions {

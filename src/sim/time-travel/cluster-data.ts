@@ -1,5 +1,5 @@
 /** The storage of a simulated cluster's data, which is either memory or a real directory. The choice does not affect the run. */
-import { ClusterIdentity } from '../../cluster/identity.ts';
+import { ClusterMetadata } from '../../cluster/identity.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';
 import type { DiskMirror } from '../engine/sim-disk.ts';
@@ -11,7 +11,7 @@ export interface DataOptions {
 }
 
 export interface ClusterData {
-  readonly identity: ClusterIdentity;
+  readonly identity: ClusterMetadata;
   /** The number of this run among all runs on this data, counted from 1. */
   readonly runNumber: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
@@ -30,7 +30,7 @@ export interface ClusterData {
 
 /** Creates the data of a new cluster whose disks exist only in memory. */
 export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterData {
-  const identity = ClusterIdentity.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
+  const identity = ClusterMetadata.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
   return {
     identity,
     runNumber: identity.incrementRunCount(),

@@ -4,7 +4,7 @@ import { resolve as absolute, basename, join } from 'node:path';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
-import { ClusterIdentity } from '../../cluster/identity.ts';
+import { ClusterMetadata } from '../../cluster/identity.ts';
 import { DiskDirectory } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { removeAbandonedDirectories } from '../../cluster/abandoned-directories.ts';
@@ -12,7 +12,7 @@ import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/
 import { rejectWitnesses } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
-  readonly identity: ClusterIdentity;
+  readonly identity: ClusterMetadata;
   readonly runNumber: number;
   readonly #lock: DirectoryLock;
   readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
@@ -20,11 +20,11 @@ export class ClusterDirectory implements ClusterData {
   readonly #initialCopy: string | undefined;
   readonly #initialIds: readonly number[];
 
-  private constructor(lock: DirectoryLock, identity: ClusterIdentity) {
+  private constructor(lock: DirectoryLock, identity: ClusterMetadata) {
     this.identity = identity;
     this.runNumber = identity.incrementRunCount();
     this.#lock = lock;
-    this.#initialIds = identity.ids;
+    this.#initialIds = identity.nodeIds;
     const idsWithData = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
     if (idsWithData.length === 0) return;
     this.#initialCopy = makeTemporaryDirectory();
@@ -43,10 +43,10 @@ export class ClusterDirectory implements ClusterData {
     let data: ClusterDirectory | undefined;
     try {
       const fs = new NodeFileSystem();
-      const identity = ClusterIdentity.open(fs, path, nodes, engine, name);
-      for (const id of identity.ids) rejectWitnesses(fs, identity.getNodeDirectory(id));
+      const identity = ClusterMetadata.open(fs, path, nodes, engine, name);
+      for (const id of identity.nodeIds) rejectWitnesses(fs, identity.getNodeDirectory(id));
       data = new ClusterDirectory(lock, identity);
-      for (const id of data.identity.ids) await data.lockNode(id);
+      for (const id of data.identity.nodeIds) await data.lockNode(id);
       // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under id 0,
       // which no node has.
       if (data.#initialCopy !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
@@ -74,7 +74,7 @@ export class ClusterDirectory implements ClusterData {
   }
 
   restore(): void {
-    for (const id of this.identity.ids) emptyDirectory(this.identity.getNodeDirectory(id));
+    for (const id of this.identity.nodeIds) emptyDirectory(this.identity.getNodeDirectory(id));
     for (const id of this.#initialIds) {
       const directory = this.identity.getNodeDirectory(id);
       emptyDirectory(directory);

@@ -2,7 +2,7 @@
  * The user's controls over a cluster in virtual time. A rewind replays the run from its start up to the position that the view
  * shows. The run then continues from there as a new branch.
  */
-import type { ClusterIdentity } from '../../cluster/identity.ts';
+import type { ClusterMetadata } from '../../cluster/identity.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -27,7 +27,7 @@ interface TimeTravelOptions {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
-  readonly identity: ClusterIdentity;
+  readonly identity: ClusterMetadata;
   readonly mutantRegistry: MutantRegistry | undefined;
   /** Replaces all nodes with new ones, in their state at the start of the run. */
   readonly resetNodes: (reason: string) => NodeHost;

@@ -35,7 +35,7 @@ import { Listeners } from '../../cluster/listeners.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
-import { findNewestConfigStatus, buildClusterView } from '../../cluster/cluster-view.ts';
+import { findStatusWithNewestConfig, buildClusterView } from '../../cluster/cluster-view.ts';
 import type { SharedRun } from './run-text.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
@@ -148,7 +148,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
-    const { ids, initialMembers, cluster, engine } = data.identity;
+    const { nodeIds, initialMembers, clusterName, engine } = data.identity;
     const { seed, quiesceAfterMs, isTraced, isInstant } = options;
     const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant };
     [this.#options, this.#data] = [options, data];
@@ -156,9 +156,9 @@ export class VirtualCluster implements ShownCluster {
     const run = new VirtualRun({
       settings: {
         ...chosenSettings,
-        nodes: ids,
+        nodes: nodeIds,
         initialMembers,
-        cluster,
+        cluster: clusterName,
         engine,
         runNumber: data.runNumber,
       },
@@ -422,7 +422,7 @@ export class VirtualCluster implements ShownCluster {
       data: this.#data,
       readStatus: (id) => this.#readStatus(id),
       getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
-      getViewConfigIndex: () => findNewestConfigStatus(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
+      getViewConfigIndex: () => findStatusWithNewestConfig(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPortNotice: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
@@ -444,7 +444,7 @@ export class VirtualCluster implements ShownCluster {
       clientPorts,
       time: this.#clock,
       clients: this.#clients,
-      cluster: this.#data.identity.cluster,
+      cluster: this.#data.identity.clusterName,
       getNodeSummary: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
     });

@@ -1,5 +1,5 @@
 /** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
-import { Members } from '../../cluster/members.ts';
+import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
@@ -29,7 +29,7 @@ export class VirtualNodes {
   servers: VirtualServers | undefined;
   readonly #options: VirtualNodesOptions;
   #nodes: readonly VirtualNode[];
-  #members: Members;
+  #members: MembershipManager;
 
   constructor(options: VirtualNodesOptions) {
     this.#options = options;
@@ -42,7 +42,7 @@ export class VirtualNodes {
   }
 
   /** The object that changes the membership of the current run. */
-  get members(): Members {
+  get members(): MembershipManager {
     return this.#members;
   }
 
@@ -84,14 +84,14 @@ export class VirtualNodes {
     await this.servers?.reconcile(ids);
   }
 
-  #createMembers(): Members {
+  #createMembers(): MembershipManager {
     const { clock, clients, getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const ifSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
       return callback();
     };
-    const members: Members = new Members({
+    const members: MembershipManager = new MembershipManager({
       startNode: () => ifSameRun(() => this.#startNode()),
       discardNode: (id, keepData) => ifSameRun(() => this.#discardNode(id, keepData)),
       createClient: (timeoutMs) => ifSameRun(() => clients.open({ timeoutMs }, true)),
