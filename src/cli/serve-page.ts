@@ -29,7 +29,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
   const server = await awaitStart(PageServer.start({ host, port, name }));
   const { stopped, release } = watchForStop(context);
   try {
-    const [address, ...otherAddresses] = server.addresses;
+    const [address, ...otherAddresses] = server.urls;
     const link = fragment === undefined ? address : `${address}#${fragment}`;
     const teacherFragment = `#teacher=${server.teacherToken}`;
     const teacherLink = address + teacherFragment;

@@ -8,14 +8,14 @@ import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { PersistenceChecker } from './persistence.ts';
 import { countCommonEntries, isSameEntry } from './safety.ts';
-import type { FaultFreePlan, Message, Move, Step, LabSimulation, LabNode } from './simulation.ts';
+import type { FaultFreePlan, Message, Trigger, Step, LabSimulation, LabNode } from './simulation.ts';
 
 /**
- * Each run picks its probabilities from these values, so that some kinds of step are frequent in that run and others absent
- * (swarm testing).
+ * Each run picks its probabilities from these values, so that some kinds of step are frequent in that run and others never occur.
+ * This technique is called swarm testing.
  */
 const PROBABILITIES = [0, 0.1, 0.3, 0.6];
-const EXCHANGE_MESSAGES_MAX = 40;
+const MESSAGES_PER_EXCHANGE_MAX = 40;
 const OLD_MESSAGES_MAX = 30;
 
 type Nodes = readonly LabNode[];
@@ -37,29 +37,30 @@ export class Adversary {
   /**
    * The probabilities of a restart, of redelivering old messages, and of losing the remaining messages of a replication round.
    */
-  readonly #probabilities: { readonly restart: number; readonly redelivery: number; readonly loss: number };
+  readonly #probabilities: { readonly restart: number; readonly redelivery: number; readonly messageLoss: number };
   /**
-   * For each kind of step that sends a message before persisting the state, the probability that the node is crashed after such a
-   * step. Each kind has a separate probability, so that crashes after a harmless kind of step cannot hide a harmful kind.
+   * Some steps send a message before the node has persisted its state. This maps each kind of such a step to the probability that
+   * the node is crashed afterwards. The probabilities are separate, so that crashes after a harmless kind of step cannot hide a
+   * harmful kind.
    */
   readonly #crashProbabilities = new Map<string, number>();
-  #persistence: PersistenceChecker | undefined;
+  #persistenceChecker: PersistenceChecker | undefined;
 
-  /** @param persistence if it is given, nodes are crashed when they send a message without having persisted their state */
-  constructor(simulation: LabSimulation, random: Random, persistence?: PersistenceChecker) {
+  /** @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their state */
+  constructor(simulation: LabSimulation, random: Random, persistenceChecker?: PersistenceChecker) {
     this.#simulation = simulation;
     this.#random = random;
-    this.#persistence = persistence;
+    this.#persistenceChecker = persistenceChecker;
     this.#probabilities = {
       restart: simulation.stage === 4 ? random.pick(PROBABILITIES) : 0,
       redelivery: random.pick([0, 0.3, 0.9]),
-      loss: random.pick(PROBABILITIES) / 3,
+      messageLoss: random.pick(PROBABILITIES) / 3,
     };
   }
 
   /**
-   * Lets competing nodes take the leadership from each other. The first leaders get commands but cannot replicate them to a
-   * majority, so that the logs diverge. Then `periodCount` ordinary periods of leadership follow.
+   * Lets competing nodes take the leadership from each other. The first leaders receive commands but cannot replicate them to a
+   * majority, so the logs diverge. After that come `periodCount` more periods, in each of which a leader may reach a majority.
    */
   runLeadershipPeriods(periodCount: number): void {
     const random = this.#random;
@@ -80,20 +81,23 @@ export class Adversary {
         if (mustChangeLeader || !isLeader(leader) || random.chance(0.7))
           this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
       }
-      this.#runLeaderPeriod(leader, lacksMajority);
+      this.#runLeadershipPeriod(leader, lacksMajority);
       this.#electNodesMissingCommittedEntry();
       // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
-      if (nodes.length > 3 && random.chance(0.5)) this.#reinstateOverwrittenLeader();
+      if (nodes.length > 3 && random.chance(0.5)) this.#reelectLeaderWithOverwrittenLog();
     }
   }
 
   /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
   planFaultFreePhase(): FaultFreePlan {
     const { nodes, majority } = this.#simulation;
-    const shouldStopBestNodes = this.#random.chance(0.5);
+    const shouldStopMostUpToDateNodes = this.#random.chance(0.5);
     const shuffled = this.#random.toShuffled(nodes);
-    const ids = (shouldStopBestNodes ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
-    const downNodeIds = shouldStopBestNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
+    const ids = (shouldStopMostUpToDateNodes ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(
+      ({ id }) => id,
+    );
+    const downNodeIds =
+      shouldStopMostUpToDateNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
     return { seed: this.#random.uint32(), downNodeIds };
   }
 
@@ -116,7 +120,7 @@ export class Adversary {
     return undefined;
   }
 
-  #runLeaderPeriod(leader: LabNode, lacksMajority: boolean): void {
+  #runLeadershipPeriod(leader: LabNode, lacksMajority: boolean): void {
     const random = this.#random;
     const { nodes, stage, majority } = this.#simulation;
     const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
@@ -141,9 +145,8 @@ export class Adversary {
   }
 
   /**
-   * Chooses the nodes that receive the candidate's vote requests. Usually these are just enough nodes for a majority, all with
-   * logs that allow them to vote for the candidate. If `mustWin` is false, they sometimes include nodes that must reject the
-   * candidate, or are one too few.
+   * Chooses the nodes that receive the candidate's vote requests. Usually it chooses just enough eligible voters for a majority.
+   * If `mustWin` is false, it sometimes includes nodes that must reject the candidate, or chooses one node too few.
    */
   #chooseVoters(candidate: LabNode, mustWin: boolean): Nodes {
     const { majority } = this.#simulation;
@@ -153,13 +156,13 @@ export class Adversary {
     return this.#chooseRandomly(canWin ? eligibleVoters : this.#listPeers(candidate), count);
   }
 
-  /** Lets a node win an election with these voters if it can, and stops before any other node has heard of the result. */
+  /** Tries to elect `candidate` with the votes of `voters`. It stops before any other node has learned the result. */
   #elect(candidate: LabNode, voters: Nodes): void {
     const hasWon = (): boolean =>
       isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm);
     for (let attempt = 0; attempt < 4 && !hasWon(); attempt++) {
       // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader rejects them until it
-      // notices that it has lost its quorum. After two failed attempts, the voters' timers are therefore fired.
+      // notices that it has lost its quorum. After two failed attempts, the adversary therefore fires the voters' timers.
       for (const voter of attempt === 2 ? voters : []) {
         for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
           this.#takeStep(voter, { kind: 'timer' });
@@ -185,11 +188,11 @@ export class Adversary {
   }
 
   /**
-   * Elects a former leader whose entries were overwritten. The acknowledgements from its earlier term refer to entries that it no
-   * longer has, and they are now delivered again. Its new entries are then replicated to one node fewer than a majority, so that
-   * a leader that counts a stale acknowledgement commits too early.
+   * Tries to make a leader count a stale acknowledgement. It re-elects a former leader whose entries were overwritten, and
+   * redelivers the acknowledgements of those entries. It then replicates the leader's new entries to one node fewer than a
+   * majority. A leader that counts a stale acknowledgement now commits too early.
    */
-  #reinstateOverwrittenLeader(): void {
+  #reelectLeaderWithOverwrittenLog(): void {
     const { nodes, steps, majority } = this.#simulation;
     const node = nodes.find(({ id, state }) => {
       const lastLeaderState = steps.findLast((step) => step.node === id && step.state.role === 'leader')?.state;
@@ -217,7 +220,7 @@ export class Adversary {
     for (const follower of followers) {
       for (let round = 0; round < roundCount && !isDone(); round++) {
         const firstMessageId = sentMessages.length;
-        // A leader may have a timer for each peer.
+        // A leader may have a separate timer for each peer, so timers are fired until it sends a message to this follower.
         for (
           let remaining = nodes.length;
           remaining > 0 && !sentMessages.slice(firstMessageId).some(({ to }) => to === follower.id);
@@ -228,7 +231,7 @@ export class Adversary {
         this.#exchangeMessages(
           [leader, follower],
           firstMessageId,
-          () => isDone() || this.#random.chance(this.#probabilities.loss),
+          () => isDone() || this.#random.chance(this.#probabilities.messageLoss),
         );
         if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
       }
@@ -245,8 +248,8 @@ export class Adversary {
   }
 
   /**
-   * Lets one node time out without delivering its messages, or lets two nodes time out at once and delivers their messages in
-   * random order.
+   * Simulates one of two cases. Either one node times out and its messages are not delivered, or two nodes time out at once and
+   * their messages are delivered in random order.
    */
   #raceTimeouts(): void {
     const random = this.#random;
@@ -266,8 +269,8 @@ export class Adversary {
   }
 
   /**
-   * Makes two nodes candidates in the same term. Both ask the same voters, and a candidate that does not win gets its old
-   * messages again.
+   * Makes two nodes candidates in the same term, and lets them compete for the same voters. If a candidate does not win, old
+   * messages to it are delivered again.
    */
   #startRivalCandidates(): void {
     const { sentMessages, nodes, majority } = this.#simulation;
@@ -299,7 +302,7 @@ export class Adversary {
     const { sentMessages } = this.#simulation;
     const ids = group.map(({ id }) => id);
     for (
-      let id = firstMessageId, remaining = EXCHANGE_MESSAGES_MAX;
+      let id = firstMessageId, remaining = MESSAGES_PER_EXCHANGE_MAX;
       id < sentMessages.length && remaining > 0 && !isDone();
       id++
     ) {
@@ -316,46 +319,47 @@ export class Adversary {
     if (this.#random.chance(restartProbability)) this.#takeStep(receiver, { kind: 'restart' });
   }
 
-  #takeStep(node: LabNode, move: Move): void {
+  #takeStep(node: LabNode, trigger: Trigger): void {
     const simulation = this.#simulation;
     const step = simulation.execute({
       id: simulation.steps.length,
       node: node.id,
-      move,
+      trigger,
       randomValue: this.#random.ratio(),
     });
-    const persistence = this.#persistence;
-    const loss = step === undefined ? undefined : persistence?.findStateLoss(simulation, step);
-    if (step === undefined || loss === undefined) return;
-    const stepKind = `${step.previousState.role} ${step.state.role} ${move.kind} ${loss.fields.join()}`;
+    const persistenceChecker = this.#persistenceChecker;
+    const stateLoss = step === undefined ? undefined : persistenceChecker?.findStateLoss(simulation, step);
+    if (step === undefined || stateLoss === undefined) return;
+    const stepKind = `${step.previousState.role} ${step.state.role} ${trigger.kind} ${stateLoss.fields.join()}`;
     const crashProbability = this.#crashProbabilities.get(stepKind) ?? this.#random.pick([0, 0, 0.3, 1]);
     this.#crashProbabilities.set(stepKind, crashProbability);
     if (!this.#random.chance(crashProbability)) return;
-    // Further crashes are suspended, because they would interfere with exposing the consequences of this crash.
-    this.#persistence = undefined;
-    this.#takeStep(node, { kind: 'restart', sendCount: loss.message.position + 1 });
+    // No further crashes are injected for now, because they could hide the consequences of this crash.
+    this.#persistenceChecker = undefined;
+    this.#takeStep(node, { kind: 'restart', sendCount: stateLoss.message.position + 1 });
     this.#exploitStateLoss(node, step);
-    if (this.#random.chance(0.5)) this.#persistence = persistence;
+    if (this.#random.chance(0.5)) this.#persistenceChecker = persistenceChecker;
   }
 
   /**
    * Delivers the messages that a crashed node sent in its last step, so that the other nodes rely on them. Then tries to make the
    * crashed node contradict those messages.
    */
-  #exploitStateLoss(victim: LabNode, { sent, state: { currentTerm: term } }: Step): void {
+  #exploitStateLoss(crashedNode: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of the crashed node's term, because they are needed as rivals.
     for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
-    if (earlierTermNodes.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
-    // The rival is either a deposed leader that the victim would follow again, or a candidate in the term that the victim has
-    // forgotten.
+    if (earlierTermNodes.length === 0 || (crashedNode.state.currentTerm >= term && crashedNode.state.votedFor !== null))
+      return;
+    // The rival is either a deposed leader that the crashed node would follow again, or a candidate in the term that the crashed
+    // node has forgotten.
     const rival = this.#random.pick(earlierTermNodes);
     for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
       this.#takeStep(rival, { kind: 'timer' });
     }
     const followers = this.#listPeers(rival).filter(
-      (node) => rival === victim || node === victim || earlierTermNodes.includes(node),
+      (node) => rival === crashedNode || node === crashedNode || earlierTermNodes.includes(node),
     );
     if (!isLeader(rival)) this.#elect(rival, followers);
     if (isLeader(rival)) this.#takeStep(rival, { kind: 'command' });

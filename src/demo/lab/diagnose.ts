@@ -6,53 +6,54 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import {
   detectWinWithoutMajority,
-  detectKeptRole,
+  detectMissedStepDown,
   detectLostState,
   detectSecondVote,
   detectStaleResponse,
   detectWrongArguments,
-  detectWrongCommand,
+  detectWrongLeaderLog,
   detectWrongCommit,
-  detectWrongLeader,
+  detectAppendFromOtherTerm,
   detectWrongMatchIndex,
-  detectWrongMerge,
+  detectWrongFollowerLog,
   detectWrongVote,
 } from './mistakes.ts';
 import type { Failure } from './protocol.ts';
 import type { Property, Violation } from './safety.ts';
-import { explainLostCommand, explainLostLeader, explainNoLeader, explainStorm } from './stalls.ts';
+import { explainUnappliedCommand, explainLostLeader, explainNoLeader, explainMessageStorm } from './stalls.ts';
 import { type Finding, type Trace, createFinding, createTrace, runDetectors } from './trace.ts';
 import type { LabSimulation } from './simulation.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
 const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
-  'Election Safety': [RULES.vote, RULES.majority, RULES.votedFor],
-  'Leader Append-Only': [RULES.appendTerm, RULES.higherTerm, RULES.command],
-  'Log Matching': [RULES.consistency, RULES.conflict, RULES.append],
-  'Leader Completeness': [RULES.upToDate, RULES.earlierEntries],
-  'State Machine Safety': [RULES.consistency, RULES.conflict, RULES.followerCommit],
+  'Election Safety': [RULES.grantVote, RULES.majority, RULES.votedFor],
+  'Leader Append-Only': [RULES.staleAppendRequest, RULES.higherTerm, RULES.clientCommand],
+  'Log Matching': [RULES.consistencyCheck, RULES.conflict, RULES.append],
+  'Leader Completeness': [RULES.upToDate, RULES.earlierTermEntries],
+  'State Machine Safety': [RULES.consistencyCheck, RULES.conflict, RULES.followerCommit],
   'Committed is stored': [RULES.conflict, RULES.leaderCommit],
   'matchIndex is true': [RULES.replicate, RULES.leaderState],
   'Apply in order': [RULES.apply],
   'Terms only grow': [RULES.higherTerm, RULES.staleMessage],
-  'A leader is elected': [RULES.campaign, RULES.vote, RULES.electionTimer],
-  'A leader stays': [RULES.heartbeat, RULES.electionTimer, RULES.concede],
-  'Commands arrive': [RULES.command, RULES.replicate, RULES.consistency],
+  'A leader is elected': [RULES.campaign, RULES.grantVote, RULES.electionTimer],
+  'A leader stays': [RULES.heartbeat, RULES.electionTimer, RULES.candidateStepDown],
+  'Commands arrive': [RULES.clientCommand, RULES.replicate, RULES.consistencyCheck],
   'Commands are applied': [RULES.leaderCommit, RULES.followerCommit, RULES.apply],
   'No storm': [RULES.heartbeat, RULES.replicate],
   'No exception': [],
 };
 
-// One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. Only the mistakes
-// that can break the violated property are searched for, because an unfinished solution still lacks the rules of later stages.
-const ELECTION_DETECTORS = [detectLostState, detectKeptRole, detectSecondVote, detectWinWithoutMajority];
+// One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. A list contains
+// only the detectors that are relevant to the violated property. Other detectors could report rules of later stages, which the
+// student has not implemented yet.
+const ELECTION_DETECTORS = [detectLostState, detectMissedStepDown, detectSecondVote, detectWinWithoutMajority];
 const LOG_DETECTORS = [
   detectLostState,
-  detectKeptRole,
-  detectWrongCommand,
+  detectMissedStepDown,
+  detectWrongLeaderLog,
   detectWrongArguments,
-  detectWrongLeader,
-  detectWrongMerge,
+  detectAppendFromOtherTerm,
+  detectWrongFollowerLog,
 ];
 const MATCH_INDEX_DETECTORS = [...LOG_DETECTORS, detectStaleResponse, detectWrongMatchIndex];
 const COMMIT_DETECTORS = [...MATCH_INDEX_DETECTORS, detectWrongVote, detectWrongCommit, ...ELECTION_DETECTORS];
@@ -96,9 +97,11 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
       return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
-      return runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainLostCommand(trace, simulation.node(at(nodes, 0)));
+      return (
+        runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainUnappliedCommand(trace, simulation.node(at(nodes, 0)))
+      );
     case 'No storm':
-      return lastStep.atMs === undefined ? undefined : explainStorm(trace);
+      return lastStep.atMs === undefined ? undefined : explainMessageStorm(trace);
     case 'No exception':
       return undefined;
     default:

@@ -1,4 +1,7 @@
-/** Draws the steps of a failing run as a space-time diagram in text, with a column for each node and a row for each step. */
+/**
+ * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step. In this
+ * file, the position of a step is its index in `Failure.steps`.
+ */
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
@@ -7,17 +10,15 @@ import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts
 /** A run of at most this many steps is shown in full. */
 const FULL_RUN_STEPS_MAX = 12;
 /**
- * An excerpt of a long run shows its first `EXCERPT_STEPS` steps that are not idle. After those it shows only steps that change
- * the state of a node, until it has shown `EXCERPT_STEPS` state changes.
+ * Limits an excerpt of a long run. Until the excerpt has this many steps, it includes every step that is not idle. After that it
+ * includes only steps that change a node's state. It ends after this many state changes.
  */
 const EXCERPT_STEPS = 5;
-/**
- * If an excerpt would skip at most this many consecutive steps, it shows them instead, because skipping them would save no lines.
- */
+/** A gap of at most this many steps between excerpts is shown in full, because omitting it would save no lines. */
 const SHOWN_GAP_STEPS_MAX = 2;
 const PRINTED_LINES_MAX = 8;
-const LANE_COLUMNS = 4;
-const LABEL_COLUMNS = 7;
+const LANE_WIDTH = 4;
+const LABEL_WIDTH = 7;
 
 /** Returns the diagram in lines of at most `width` columns. */
 export function drawDiagram(failure: Failure, width: number): readonly Line[] {
@@ -44,23 +45,23 @@ class Diagram {
 
   draw(): readonly Line[] {
     const { start, steps, end } = this.#failure;
-    const names = end.map(({ node }) => `n${node}`.padEnd(LANE_COLUMNS)).join('');
+    const names = end.map(({ node }) => `n${node}`.padEnd(LANE_WIDTH)).join('');
     const startsWithOutput = start.filter(({ printed }) => printed.length > 0);
     if (steps.length + startsWithOutput.length > 0)
-      this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names}`, style: 'heading' });
+      this.#lines.push({ text: `${'step'.padStart(LABEL_WIDTH)}  ${names}`, style: 'heading' });
     for (const { node, printed } of startsWithOutput) {
       this.#addRow('', this.#drawLanes(node), 'starts');
       this.#addConsoleOutput(printed);
     }
-    const firstTimedPosition = steps.findIndex(({ atMs }) => atMs !== undefined);
-    const untimedCount = firstTimedPosition === -1 ? steps.length : firstTimedPosition;
-    for (let position = 0; position < untimedCount;) {
-      const electionEnd = untimedCount > FULL_RUN_STEPS_MAX ? this.#findElectionEnd(position) : undefined;
+    const faultFreeStartPosition = steps.findIndex(({ atMs }) => atMs !== undefined);
+    const adversaryStepCount = faultFreeStartPosition === -1 ? steps.length : faultFreeStartPosition;
+    for (let position = 0; position < adversaryStepCount;) {
+      const electionEnd = adversaryStepCount > FULL_RUN_STEPS_MAX ? this.#findElectionEnd(position) : undefined;
       if (electionEnd === undefined) this.#addStep(position);
       else this.#addElection(position, electionEnd);
       position = (electionEnd ?? position) + 1;
     }
-    if (firstTimedPosition !== -1) this.#addFaultFreePhase(firstTimedPosition);
+    if (faultFreeStartPosition !== -1) this.#addFaultFreePhase(faultFreeStartPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
     else this.#addRemark('Messages that are not shown have not arrived.');
     return this.#lines;
@@ -113,7 +114,7 @@ class Diagram {
     const { steps, end, cause, error } = this.#failure;
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
-    this.#addRemark(`${introText}, the network works and a clock runs.${downNodesText}`);
+    this.#addRemark(`${introText}, the network is reliable and all nodes share one clock.${downNodesText}`);
     const commandPosition = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
     const shownPositions = new Set([
       first,
@@ -137,8 +138,8 @@ class Diagram {
   }
 
   /**
-   * Returns the positions of the steps in an excerpt that begins at `first`. A step is idle if it is a timer event that sends
-   * nothing, and idle steps are skipped unless they change the state.
+   * Returns the positions of the steps in an excerpt that begins at `first`. The excerpt omits idle steps, which are timer events
+   * that send nothing and change no state.
    */
   #selectExcerpt(first: number): readonly number[] {
     const selected: number[] = [];
@@ -222,21 +223,21 @@ class Diagram {
     return (previousStep ?? start.find((each) => each.node === node))?.state;
   }
 
-  /** Draws the node columns (lanes) of one row: an arrow between two nodes, a dot on one node, or only the vertical lines. */
+  /** Draws the lanes of one row: an arrow between two nodes, a dot on one node, or only the vertical lines. */
   #drawLanes(to = 0, from = to): string {
-    const [headColumn, tailColumn] = [(to - 1) * LANE_COLUMNS, (from - 1) * LANE_COLUMNS];
-    const length = (this.#failure.end.length - 1) * LANE_COLUMNS + 1;
+    const [headColumn, tailColumn] = [(to - 1) * LANE_WIDTH, (from - 1) * LANE_WIDTH];
+    const length = (this.#failure.end.length - 1) * LANE_WIDTH + 1;
     return Array.from({ length }, (_, x) => {
       if (x === headColumn) return headColumn === tailColumn ? '●' : headColumn > tailColumn ? '▶' : '◀';
       if (x === tailColumn) return '○';
       if (x > Math.min(headColumn, tailColumn) && x < Math.max(headColumn, tailColumn)) return '─';
-      return x % LANE_COLUMNS === 0 ? '│' : ' ';
+      return x % LANE_WIDTH === 0 ? '│' : ' ';
     }).join('');
   }
 
   #addRow(label: string, lanes: string, text: string, style?: Line['style'], indent = ''): void {
-    const margin = `${label.padStart(LABEL_COLUMNS)}  ${lanes}  ${indent}`;
-    const hangingMargin = `${' '.repeat(LABEL_COLUMNS)}  ${this.#drawLanes()}    ${indent}`;
+    const margin = `${label.padStart(LABEL_WIDTH)}  ${lanes}  ${indent}`;
+    const hangingMargin = `${' '.repeat(LABEL_WIDTH)}  ${this.#drawLanes()}    ${indent}`;
     this.#lines.push(...wrapLine({ margin, text, style }, this.#width, hangingMargin));
   }
 

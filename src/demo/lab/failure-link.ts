@@ -1,5 +1,5 @@
 /**
- * Encodes a failure of the lab as a URL fragment for the web page that displays it. The fragment consists of `lab=` and
+ * Encodes a failing run of the lab as a URL fragment for the web page that displays it. The fragment consists of `lab=` and
  * compressed JSON, and is untrusted input.
  */
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
@@ -115,7 +115,8 @@ const validateFailure: is.Validator<LinkedFailure> = pickFields({
 });
 
 /**
- * Returns the URL fragment of a failure, without the `#`. Of a very long run, only the first steps and the final state are kept.
+ * Returns the URL fragment of a failure, without the `#`. If the run is very long, only its first steps and its final state are
+ * kept.
  */
 export async function createFailureFragment(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
@@ -135,8 +136,8 @@ export function isFailureFragment(fragment: string): boolean {
 }
 
 /**
- * Returns the failure in a URL fragment, with its texts shortened and sanitized. @throws OxideError `bad_request` if the fragment
- * is invalid
+ * Returns the failure in a URL fragment, with its texts shortened and sanitized.
+ * @throws OxideError `bad_request` if the fragment is invalid
  */
 export async function parseFailureFragment(fragment: string): Promise<LinkedFailure> {
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';

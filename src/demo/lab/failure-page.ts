@@ -1,4 +1,4 @@
-/** Writes the page in which a student steps through a failure. */
+/** Writes the HTML page in which a student steps through a failing run. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -7,7 +7,7 @@ import { createFailureFragment } from './failure-link.ts';
 import type { Failure } from './protocol.ts';
 
 /**
- * Writes a copy of the web page, with the failure embedded, next to the student's file, and returns its `file:` URL. The next failure
+ * Embeds the failure in a copy of the web page, saves the copy next to the student's file, and returns its `file:` URL. The next failure
  * replaces the copy, so the link is always the same, and reloading it shows the latest run.
  *
  * Putting the failure in a URL fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The

@@ -1,6 +1,6 @@
 /**
- * Converts a failure of the lab to a trace that the page can draw. The trace contains only what the lab has observed of the
- * student's nodes.
+ * Converts a failing run of the lab to a trace that the web page can draw. The trace contains only the parts of the nodes' state
+ * that the lab can observe.
  */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
@@ -8,14 +8,17 @@ import type { LinkedFailure } from './failure-link.ts';
 import type { NodeState, SentMessage } from './protocol.ts';
 import { formatValue } from './report-text.ts';
 
-/** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
+/**
+ * The web page needs a time for each frame, but the nodes share no clock, so the steps are placed this far apart. The initial
+ * state is at time 0, and the first step at `STEP_MS`.
+ */
 export const STEP_MS = 20;
 /** The page cannot draw more pending messages than this. */
 const PENDING_MESSAGES_MAX = 40;
 
 /**
  * Returns the position of the last frame, counted in steps. The final state gets an extra frame if it differs from the state
- * after the last step, because later steps were cut off or because nodes go down after that step.
+ * after the last step. That happens if the link omits later steps, or if nodes go down after the last step.
  */
 export function findLastPosition({ steps, stepCount, end }: LinkedFailure): number {
   const goesDownLater = steps.at(-1)?.atMs === undefined && end.some(({ isDown }) => isDown);
@@ -100,8 +103,8 @@ function createServerState(id: number, state: NodeState, isDown = false): Server
 }
 
 /**
- * Converts a message, keeping the student's own type name and fields. The student may use any format, so the RPC and the kind,
- * which determine how the message is drawn, are guessed.
+ * Converts a message, keeping the student's own type name and fields. The page needs `rpc` and `kind` to draw a message. They
+ * have to be guessed, because the student may use any message format.
  */
 function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
   const { id, from, to, type, json } = message;

@@ -9,7 +9,7 @@ import { Violation } from './safety.ts';
 import {
   type FaultFreePlan,
   type Message,
-  type Move,
+  type Trigger,
   type Step,
   type LabSimulation,
   type LabNode,
@@ -20,14 +20,14 @@ import {
 export const LATENCY_MS = 5;
 
 /**
- * The time limits for electing a leader, keeping it, and replicating a command are multiples of the program's longest election
- * timeout, so that a program with slow timers is not at a disadvantage.
+ * The time limits for electing a leader, keeping it, and replicating a command. They are multiples of the program's longest
+ * election timeout, so that a program with slow timers is not at a disadvantage.
  */
-const ELECTION_LIMIT_TIMEOUTS = 50;
-const STABLE_LEADER_TIMEOUTS = 4;
-const REPLICATION_LIMIT_TIMEOUTS = 20;
-const TIMEOUT_MIN_MS = 300;
-const TIMEOUT_MAX_MS = 10_000;
+const ELECTION_LIMIT_IN_TIMEOUTS = 50;
+const STABLE_PERIOD_IN_TIMEOUTS = 4;
+const REPLICATION_LIMIT_IN_TIMEOUTS = 20;
+const ELECTION_TIMEOUT_MIN_MS = 300;
+const ELECTION_TIMEOUT_MAX_MS = 10_000;
 
 /** A message storm is reported if the nodes send more than this many messages per node within `STORM_WINDOW_MS`. */
 const STORM_MESSAGES_PER_NODE = 500;
@@ -56,12 +56,12 @@ class FaultFreePhase {
     }
   }
 
-  takeStep(node: number, move: Move): Step | undefined {
+  takeStep(node: number, trigger: Trigger): Step | undefined {
     const id = FIRST_ACTION_ID + this.#simulation.steps.length;
     const step = this.#simulation.execute({
       id,
       node,
-      move,
+      trigger,
       randomValue: this.#random.ratio(),
       atMs: this.nowMs,
     });
@@ -114,7 +114,7 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
       ({ state }) =>
         state.role === 'leader' && runningNodes.every((peer) => peer.state.currentTerm === state.currentTerm),
     );
-  const limitMs = ELECTION_LIMIT_TIMEOUTS * timeoutMs;
+  const limitMs = ELECTION_LIMIT_IN_TIMEOUTS * timeoutMs;
   const ids = runningNodes.map(({ id }) => id);
   let electedCount = 0;
   while (phase.nowMs < limitMs) {
@@ -122,14 +122,14 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    if (!phase.runUntil(() => findLeader() !== leader, STABLE_LEADER_TIMEOUTS * timeoutMs)) return leader;
+    if (!phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs)) return leader;
   }
   const limitText = formatSeconds(limitMs);
   if (electedCount > 1)
     throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limitText}.`, ids);
   throw new Violation(
     'A leader is elected',
-    `After ${limitText} on a good network, there is no leader that all follow.`,
+    `After ${limitText} on a reliable network, there is no leader that all running nodes follow.`,
     ids,
   );
 }
@@ -142,7 +142,7 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
  */
 export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): void {
   const longestMs = measureTimeouts(simulation.program)?.longestMs ?? 0;
-  const timeoutMs = Math.min(Math.max(longestMs, TIMEOUT_MIN_MS), TIMEOUT_MAX_MS);
+  const timeoutMs = Math.min(Math.max(longestMs, ELECTION_TIMEOUT_MIN_MS), ELECTION_TIMEOUT_MAX_MS);
   const phase = new FaultFreePhase(simulation, plan);
   const leader = awaitLeader(phase, timeoutMs);
   if (simulation.stage < 2) return;
@@ -154,7 +154,7 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
     problemText: string,
     isBehind: (node: LabNode) => boolean,
   ): void => {
-    const limitMs = REPLICATION_LIMIT_TIMEOUTS * timeoutMs;
+    const limitMs = REPLICATION_LIMIT_IN_TIMEOUTS * timeoutMs;
     if (phase.runUntil(() => !phase.runningNodes.some(isBehind), limitMs)) return;
     const { id } = isBehind(leader) ? leader : (phase.runningNodes.find(isBehind) ?? leader);
     const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${problemText}.`;

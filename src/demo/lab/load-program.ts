@@ -1,4 +1,7 @@
-/** Wraps the student's class in a {@link Program}, which maps events to effects and returns every mistake as data. */
+/**
+ * Wraps the student's class in a {@link StudentProgram}, which maps events to effects and returns errors instead of throwing
+ * them.
+ */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
@@ -10,7 +13,7 @@ import {
   formatValue,
 } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
-import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
+import type { CodeError, NodeEvent, NodeState, StudentProgram, EventResult } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources } from './sources.ts';
 import { type StudentNode, StateReader } from './state-reader.ts';
@@ -21,7 +24,7 @@ const FIELDS_MAX = 30;
 export interface LoadObserver {
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile(path: string): void;
-  /** Called at every iteration of a loop, except for the first few iterations while an event is handled. */
+  /** Called at every loop iteration, except for the first few iterations of each event. */
   onIteration(loop: Location): void;
 }
 
@@ -35,11 +38,11 @@ interface Instance {
  * Loads the class that a TypeScript or JavaScript file exports by default. It does not throw: if the file cannot be loaded,
  * every `start` event ends with an error. The code runs in the caller's thread; `runLab` also limits its time and memory.
  */
-export function loadProgram(path: string, observer?: LoadObserver): Program {
+export function loadProgram(path: string, observer?: LoadObserver): StudentProgram {
   return new LoadedProgram(path, observer);
 }
 
-class LoadedProgram implements Program {
+class LoadedProgram implements StudentProgram {
   readonly #sandbox = new Sandbox();
   readonly #sources: Sources;
   readonly #loopCounter: LoopCounter;
@@ -50,26 +53,26 @@ class LoadedProgram implements Program {
     this.#loopCounter = new LoopCounter((loop) => observer?.onIteration(loop));
     const globals = {
       ...this.#sandbox.createGlobals(),
-      __countTurn: (loop: number) => this.#countIteration(loop),
+      __countIteration: (loop: number) => this.#countIteration(loop),
     };
     this.#sources = new Sources(path, globals, this.#loopCounter, (file) => observer?.onFile(file));
   }
 
-  handle(node: number, event: NodeEvent, randomValue: number, slot = node): Reaction {
+  handle(node: number, event: NodeEvent, randomValue: number, instanceId = node): EventResult {
     const sandbox = this.#sandbox;
     sandbox.beginEvent(randomValue);
     this.#loopCounter.beginEvent();
-    if (event.kind === 'start') this.#instances[slot] = undefined;
+    if (event.kind === 'start') this.#instances[instanceId] = undefined;
     try {
-      if (event.kind === 'start') this.#instances[slot] = this.#construct(node, event.peers, event.savedState);
-      const instance = defined(this.#instances[slot], 'the instance of a started node');
+      if (event.kind === 'start') this.#instances[instanceId] = this.#construct(node, event.peers, event.savedState);
+      const instance = defined(this.#instances[instanceId], 'the instance of a started node');
       this.#dispatch(instance.studentNode, event);
-      if (sandbox.mistake !== undefined) throw sandbox.mistake;
+      if (sandbox.firstError !== undefined) throw sandbox.firstError;
       this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
       instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state);
       return { kind: 'ok', effects: sandbox.effects, state: instance.state };
     } catch (thrown) {
-      const error = this.#toCodeError(sandbox.mistake ?? thrown, this.#instances[slot]?.studentNode);
+      const error = this.#toCodeError(sandbox.firstError ?? thrown, this.#instances[instanceId]?.studentNode);
       return { kind: 'error', effects: sandbox.effects, error };
     }
   }
@@ -88,8 +91,8 @@ class LoadedProgram implements Program {
         this.#sources.findClass(),
       );
     const io = this.#sandbox.createIo(id, peers);
-    // JavaScript initializes fields before parameter properties. Putting `io` on the prototype lets an initializer such as `size
-    // = this.io.peers.length + 1` work anyway.
+    // JavaScript initializes fields before TypeScript assigns parameter properties. With `io` on the prototype, a field
+    // initializer that reads `this.io` works anyway.
     const prototype: object = NodeClass.prototype;
     // If the student's class defines `io` as a getter, it must be left unchanged. A getter is recognized by not being enumerable.
     const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
@@ -131,12 +134,12 @@ class LoadedProgram implements Program {
   }
 
   #countIteration(loop: number): void {
-    const mistake = this.#loopCounter.countIteration(loop);
-    if (mistake !== undefined) this.#sandbox.fail(mistake);
+    const error = this.#loopCounter.countIteration(loop);
+    if (error !== undefined) this.#sandbox.fail(error);
   }
 
   #toCodeError(thrown: unknown, studentNode: StudentNode | undefined): CodeError {
-    const stack = this.#sources.readStack(thrown);
+    const stack = this.#sources.getStackLocations(thrown);
     if (thrown instanceof RangeError && thrown.message.includes('call stack')) {
       // The depth at which the stack overflows varies, so the report contains nothing that depends on it.
       const repeatedFrames = stack.filter(({ file, line }, i) =>

@@ -8,10 +8,10 @@ import { type Location, CodeErrorException } from './code-error.ts';
 /** The limit on the iterations of all loops together during one event. */
 const ITERATIONS_MAX = 100_000;
 /**
- * A loop that has already been found to be endless gets this lower limit, because shrinking a failing run repeats the failure
- * hundreds of times.
+ * Once a loop has been found to be endless, it is stopped at this lower limit. This saves time, because shrinking a failing run
+ * repeats the failure hundreds of times.
  */
-const REPEATED_ITERATIONS_MAX = 1000;
+const KNOWN_ENDLESS_ITERATIONS_MAX = 1000;
 /** The first iterations of an event, up to this number, are not reported to `onIteration`. Most events need fewer. */
 const UNOBSERVED_ITERATIONS = 12;
 
@@ -22,7 +22,7 @@ export interface Token {
   readonly end: number;
 }
 
-/** A loop, or an arrow function, which is the body of a loop if it is passed to `forEach`. */
+/** A loop or an arrow function. Arrow functions count as loops, because they may be callbacks of methods such as `forEach`. */
 interface Loop {
   readonly location: Location;
   readonly isCallback: boolean;
@@ -31,8 +31,10 @@ interface Loop {
 export class LoopCounter {
   readonly #loops: Loop[] = [];
   readonly #onIteration: (location: Location) => void;
-  /** The number of iterations of each loop since the event used up half of its limit. */
-  readonly #lateIterations = new Map<Loop, number>();
+  /**
+   * The number of iterations of each loop, counted from the moment at which the current event reached half of `ITERATIONS_MAX`.
+   */
+  readonly #recentIterationCounts = new Map<Loop, number>();
   #iterationCount = 0;
   #endlessLoop: Loop | undefined;
 
@@ -41,15 +43,15 @@ export class LoopCounter {
   }
 
   /**
-   * Returns the text of a file with a call of `__countTurn`, which counts one iteration, inserted into every loop. That call
-   * returns nothing, and line numbers stay the same.
+   * Inserts a call of `__countIteration` into every loop of a file, and returns the new text. The inserted code relies on that
+   * call returning undefined. Line numbers stay the same.
    */
   instrument(text: string, tokens: readonly Token[], locate: (offset: number) => Location): string {
     let result = '';
     let copiedUpTo = 0;
     const insertAfter = ({ end }: Token, keyword: Token, template: string): void => {
       const id = this.#loops.push({ location: locate(keyword.end), isCallback: keyword.type === '=>' }) - 1;
-      result += text.slice(copiedUpTo, end) + template.replace('COUNT', `__countTurn(${id})`);
+      result += text.slice(copiedUpTo, end) + template.replace('COUNT', `__countIteration(${id})`);
       copiedUpTo = end;
     };
     // For each open parenthesis, this stack has the token before it.
@@ -68,7 +70,7 @@ export class LoopCounter {
   }
 
   beginEvent(): void {
-    if (this.#lateIterations.size > 0) this.#lateIterations.clear();
+    if (this.#recentIterationCounts.size > 0) this.#recentIterationCounts.clear();
     this.#iterationCount = 0;
   }
 
@@ -77,14 +79,14 @@ export class LoopCounter {
     if (++this.#iterationCount <= UNOBSERVED_ITERATIONS) return undefined;
     const loop = at(this.#loops, id);
     this.#onIteration(loop.location);
-    if (loop === this.#endlessLoop && this.#iterationCount >= REPEATED_ITERATIONS_MAX)
+    if (loop === this.#endlessLoop && this.#iterationCount >= KNOWN_ENDLESS_ITERATIONS_MAX)
       return createEndlessLoopError(loop);
     if (this.#iterationCount < ITERATIONS_MAX / 2) return undefined;
-    this.#lateIterations.set(loop, (this.#lateIterations.get(loop) ?? 0) + 1);
+    this.#recentIterationCounts.set(loop, (this.#recentIterationCounts.get(loop) ?? 0) + 1);
     if (this.#iterationCount < ITERATIONS_MAX) return undefined;
-    // Find the endless loop among the loops that are still iterating. The loops around it no longer iterate, and the loops inside
-    // it iterate more often than it does, so it is the one with the fewest iterations.
-    const [endlessLoopEntry] = [...this.#lateIterations]
+    // Identifies the endless loop. Its enclosing loops no longer iterate, and its nested loops iterate more often than it does.
+    // Among the loops that are still iterating, it is therefore the one with the fewest iterations.
+    const [endlessLoopEntry] = [...this.#recentIterationCounts]
       .filter(([, iterations]) => iterations > 1)
       .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);
     this.#endlessLoop = endlessLoopEntry?.[0] ?? loop;

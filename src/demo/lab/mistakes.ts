@@ -19,7 +19,7 @@ import {
   isUpToDate,
   isElectionWin,
   listEarlierSteps,
-  readField,
+  readMessageField,
 } from './trace.ts';
 
 const PERSISTENT_FIELD_FORMATTERS: readonly ((state: NodeState) => string)[] = [
@@ -29,8 +29,8 @@ const PERSISTENT_FIELD_FORMATTERS: readonly ((state: NodeState) => string)[] = [
 ];
 
 /**
- * A restart loses state that the node had when it sent messages. The mistake is attributed to the step that last changed this
- * state.
+ * A node sends messages, and then loses in a restart the state on which they were based. The mistake is attributed to the step
+ * that last changed this state.
  */
 export const detectLostState: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
@@ -92,28 +92,28 @@ export const detectSecondVote: Detector = (step, trace) => {
     const voteText = `n${node} has voted for n${previousState.votedFor} in term ${term}`;
     if (state.votedFor === null)
       return createFinding(step, `${voteText}, and forgets that in the same term.`, RULES.votedFor);
-    return createFinding(step, `${voteText}, and now votes for n${state.votedFor} in the same term.`, RULES.vote);
+    return createFinding(step, `${voteText}, and now votes for n${state.votedFor} in the same term.`, RULES.grantVote);
   }
   if (receivedMessage?.purpose !== 'vote request' || state.votedFor === receivedMessage.from) return undefined;
-  if (!step.sent.some(({ id }) => readField(trace.messages[id], 'voteGranted') === true)) return undefined;
+  if (!step.sent.some(({ id }) => readMessageField(trace.messages[id], 'voteGranted') === true)) return undefined;
   return createFinding(
     step,
     `n${node} grants n${receivedMessage.from} its vote, but its votedFor is not n${receivedMessage.from}.`,
-    RULES.vote,
+    RULES.grantVote,
     RULES.votedFor,
   );
 };
 
 /**
- * A request misstates the log or the role of its sender, and so misleads a correct receiver. The student may count log indexes
- * from 0 or from 1.
+ * A request misstates the log or the role of its sender, and so misleads a correct receiver. The checks accept both 0-based and
+ * 1-based log indexes.
  */
 export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   if (receivedMessage === undefined) return undefined;
   const { from, senderState, purpose } = receivedMessage;
   const { log, commitIndex } = senderState;
   const checkArgument = (rule: string, name: string, isPossible: (value: number) => boolean): Finding | undefined => {
-    const value = readField(receivedMessage, name);
+    const value = readMessageField(receivedMessage, name);
     if (typeof value !== 'number' || isPossible(value)) return undefined;
     const text = `n${from} has the log ${formatLog(senderState)} and commitIndex ${commitIndex}, and sends a request with ${name} ${value}.`;
     return createFinding(receivedMessage.sendingStep, text, rule);
@@ -124,7 +124,7 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
       checkArgument(RULES.voteArguments, 'lastLogIndex', (index) => index === log.length || index === log.length - 1)
     );
   }
-  const prevLogIndex = readField(receivedMessage, 'prevLogIndex');
+  const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
   if (typeof prevLogIndex !== 'number') return undefined;
   if (senderState.role !== 'leader' && receivedMessage.sendingStep.input.kind === 'timer') {
     return createFinding(
@@ -151,7 +151,7 @@ export const detectWrongVote: Detector = (step) => {
     return createFinding(
       step,
       `n${node} is in term ${state.currentTerm}, and grants a request of term ${senderState.currentTerm}.`,
-      RULES.voteTerm,
+      RULES.staleVoteRequest,
     );
   }
   if (isUpToDate(senderState, previousState)) return undefined;
@@ -190,7 +190,7 @@ export const detectWinWithoutMajority: Detector = (step, trace) => {
 };
 
 /** A leader or candidate adopts a later term, but keeps its role. */
-export const detectKeptRole: Detector = (step) => {
+export const detectMissedStepDown: Detector = (step) => {
   const { node, previousState, state, receivedMessage } = step;
   if (receivedMessage === undefined || receivedMessage.purpose === 'other') return undefined;
   if (state.currentTerm <= previousState.currentTerm || state.role === 'follower') return undefined;
@@ -199,26 +199,28 @@ export const detectKeptRole: Detector = (step) => {
 };
 
 /** A node acts on entries from a leader whose term is not its own. */
-export const detectWrongLeader: Detector = (step) => {
+export const detectAppendFromOtherTerm: Detector = (step) => {
   const { node, previousState, state, receivedMessage } = step;
   if (receivedMessage?.purpose !== 'append request') return undefined;
   const term = receivedMessage.senderState.currentTerm;
   if (term === state.currentTerm && term >= previousState.currentTerm) return undefined;
   const hasChanged = formatLog(previousState) !== formatLog(state) || previousState.commitIndex !== state.commitIndex;
-  if (!hasChanged && readField(step.sent[0], 'success') !== true) return undefined;
+  if (!hasChanged && readMessageField(step.sent[0], 'success') !== true) return undefined;
   const text = `n${node} is in term ${previousState.currentTerm}, and accepts a request that n${receivedMessage.from} sent as the leader of term ${term}`;
   return term < previousState.currentTerm
-    ? createFinding(step, `${text}.`, RULES.appendTerm)
+    ? createFinding(step, `${text}.`, RULES.staleAppendRequest)
     : createFinding(step, `${text}, but stays in its term.`, RULES.higherTerm);
 };
 
-/** A follower deletes entries that its leader has, or ends with a log that is partly the leader's and partly not. */
-export const detectWrongMerge: Detector = (step) => {
+/**
+ * A follower deletes entries that its leader has, or ends up with a log that mixes the leader's entries with conflicting ones.
+ */
+export const detectWrongFollowerLog: Detector = (step) => {
   const { node, previousState, state, receivedMessage } = step;
   if (receivedMessage?.purpose !== 'append request') return undefined;
   const { from, senderState } = receivedMessage;
   const keptCount = countCommonEntries(previousState.log, state.log);
-  const agreedCount = countCommonEntries(senderState.log, state.log);
+  const matchingCount = countCommonEntries(senderState.log, state.log);
   const changeText = `n${node} changes its log from ${formatLog(previousState)} to ${formatLog(state)}`;
   const deletedEntry = previousState.log[keptCount];
   if (
@@ -231,8 +233,8 @@ export const detectWrongMerge: Detector = (step) => {
       RULES.conflict,
     );
   }
-  const prevLogIndex = readField(receivedMessage, 'prevLogIndex');
-  const isAccepted = keptCount < state.log.length || readField(step.sent[0], 'success') === true;
+  const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
+  const isAccepted = keptCount < state.log.length || readMessageField(step.sent[0], 'success') === true;
   // If the student counts log indexes from 0, this check overlooks a mismatch at the `prevLogIndex` entry itself, but it never
   // reports a false mismatch.
   if (
@@ -242,34 +244,39 @@ export const detectWrongMerge: Detector = (step) => {
     prevLogIndex > countCommonEntries(senderState.log, previousState.log)
   ) {
     const text = `n${node} accepts a request with prevLogIndex ${prevLogIndex}, although its log ${formatLog(previousState)} does not match the log ${formatLog(senderState)} of n${from} there.`;
-    return createFinding(step, text, RULES.consistency);
+    return createFinding(step, text, RULES.consistencyCheck);
   }
-  const [keptEntry, offeredEntry] = [state.log[agreedCount], senderState.log[agreedCount]];
-  if (isAccepted && offeredEntry !== undefined && agreedCount <= keptCount && hasEntry(receivedMessage, offeredEntry)) {
-    const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offeredEntry)} for index ${agreedCount + 1}, but afterwards its log is ${formatLog(state)}.`;
+  const [keptEntry, offeredEntry] = [state.log[matchingCount], senderState.log[matchingCount]];
+  if (
+    isAccepted &&
+    offeredEntry !== undefined &&
+    matchingCount <= keptCount &&
+    hasEntry(receivedMessage, offeredEntry)
+  ) {
+    const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offeredEntry)} for index ${matchingCount + 1}, but afterwards its log is ${formatLog(state)}.`;
     return createFinding(
       step,
       text,
-      keptEntry !== undefined && agreedCount < keptCount ? RULES.conflict : RULES.append,
+      keptEntry !== undefined && matchingCount < keptCount ? RULES.conflict : RULES.append,
     );
   }
-  if (keptCount === state.log.length || agreedCount === state.log.length) return undefined;
+  if (keptCount === state.log.length || matchingCount === state.log.length) return undefined;
   const text = `${changeText}, but the log of its leader n${from} is ${formatLog(senderState)}.`;
-  if (agreedCount > keptCount && isSameEntry(state.log[agreedCount], previousState.log[agreedCount])) {
+  if (matchingCount > keptCount && isSameEntry(state.log[matchingCount], previousState.log[matchingCount])) {
     return createFinding(step, `${text} Entries that followed the replaced one are still there.`, RULES.conflict);
   }
-  if (agreedCount >= keptCount) return createFinding(step, text, RULES.append, RULES.replicate);
+  if (matchingCount >= keptCount) return createFinding(step, text, RULES.append, RULES.replicate);
   return createFinding(
     step,
     text,
-    ...(prevLogIndex === undefined ? [RULES.consistency] : []),
+    ...(prevLogIndex === undefined ? [RULES.consistencyCheck] : []),
     RULES.conflict,
     RULES.append,
   );
 };
 
 /** A leader appends a command with a term other than its own, or changes its log in some other way. */
-export const detectWrongCommand: Detector = (step) => {
+export const detectWrongLeaderLog: Detector = (step) => {
   const { node, input, previousState, state } = step;
   const isAppendOnly = countCommonEntries(previousState.log, state.log) === previousState.log.length;
   if (
@@ -279,7 +286,7 @@ export const detectWrongCommand: Detector = (step) => {
     input.kind !== 'command' &&
     step.receivedMessage?.purpose !== 'append request'
   ) {
-    const text = `The log of n${node} goes from ${formatLog(previousState)} to ${formatLog(state)}, although no other leader asks for that. Look for a call that changes the array where it should only read it.`;
+    const text = `The log of n${node} goes from ${formatLog(previousState)} to ${formatLog(state)}, although it received no AppendEntries from another leader. Look for a call that changes the array where it should only read it.`;
     return createFinding(step, text, RULES.replicate);
   }
   if (input.kind !== 'command') return undefined;
@@ -289,14 +296,14 @@ export const detectWrongCommand: Detector = (step) => {
     !state.log.some(({ command }) => command === input.command)
   ) {
     const text = `n${node} sends ${input.command} to its peers, but afterwards its own log is ${formatLog(state)}.`;
-    return createFinding(step, text, RULES.command, RULES.replicate);
+    return createFinding(step, text, RULES.clientCommand, RULES.replicate);
   }
   if (isAppendOnly && state.log.slice(previousState.log.length).every(({ term }) => term === state.currentTerm))
     return undefined;
   return createFinding(
     step,
     `n${node} leads term ${state.currentTerm}, and a command changes its log from ${formatLog(previousState)} to ${formatLog(state)}.`,
-    RULES.command,
+    RULES.clientCommand,
   );
 };
 
@@ -318,15 +325,15 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
     const raiseText = `n${node} raises its matchIndex for n${peer} to ${index}`;
     if (receivedMessage?.from !== peer)
       return createFinding(step, `${raiseText} without a response from n${peer}.`, RULES.replicate);
-    const agreedCount = countCommonEntries(state.log, receivedMessage.senderState.log);
-    if (index <= agreedCount) continue;
-    const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(receivedMessage.senderState)} matched ${formatLog(state)} only up to index ${agreedCount}.`;
-    const claimedIndex = readField(receivedMessage, 'matchIndex');
-    if (typeof claimedIndex !== 'number' || claimedIndex <= agreedCount)
+    const matchingCount = countCommonEntries(state.log, receivedMessage.senderState.log);
+    if (index <= matchingCount) continue;
+    const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(receivedMessage.senderState)} matched ${formatLog(state)} only up to index ${matchingCount}.`;
+    const claimedIndex = readMessageField(receivedMessage, 'matchIndex');
+    if (typeof claimedIndex !== 'number' || claimedIndex <= matchingCount)
       return createFinding(step, text, RULES.replicate);
     return createFinding(
       receivedMessage.sendingStep,
-      `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(receivedMessage.senderState)} matches the log ${formatLog(state)} of n${node} only up to index ${agreedCount}.`,
+      `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(receivedMessage.senderState)} matches the log ${formatLog(state)} of n${node} only up to index ${matchingCount}.`,
       RULES.matchIndex,
     );
   }
@@ -364,14 +371,14 @@ export const detectWrongCommit: Detector = (step, trace) => {
     if (index > senderState.commitIndex)
       return createFinding(
         step,
-        `${raiseText}, but that of its leader n${from} was ${senderState.commitIndex}.`,
+        `${raiseText}, but the commitIndex of its leader n${from} was ${senderState.commitIndex}.`,
         RULES.followerCommit,
       );
-    const agreedCount = countCommonEntries(senderState.log, state.log);
-    if (index <= agreedCount) return undefined;
+    const matchingCount = countCommonEntries(senderState.log, state.log);
+    if (index <= matchingCount) return undefined;
     return createFinding(
       step,
-      `${raiseText}, but its log ${formatLog(state)} matches the log ${formatLog(senderState)} of n${from} only up to index ${agreedCount}.`,
+      `${raiseText}, but its log ${formatLog(state)} matches the log ${formatLog(senderState)} of n${from} only up to index ${matchingCount}.`,
       RULES.followerCommit,
     );
   }
@@ -394,7 +401,7 @@ export const detectWrongCommit: Detector = (step, trace) => {
       );
     const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${nodesWithEntry.size} of ${trace.simulation.nodes.length} nodes (${formatNodes(nodesWithEntry)}).`;
     if (staleResponse !== undefined) {
-      const detail = `Before that, in this step, it received the response of n${staleResponse.receivedMessage?.from} to a request of an earlier term.`;
+      const detail = `In the marked step, it had received the response of n${staleResponse.receivedMessage?.from} to a request of an earlier term.`;
       return createFinding(staleResponse, `${text} ${detail}`, RULES.staleMessage, RULES.replicate);
     }
     return createFinding(
@@ -408,6 +415,6 @@ export const detectWrongCommit: Detector = (step, trace) => {
   return createFinding(
     step,
     `n${node} leads term ${state.currentTerm}, and commits up to ${formatEntry(entry)}, which is an entry of term ${entry.term}.`,
-    RULES.earlierEntries,
+    RULES.earlierTermEntries,
   );
 };

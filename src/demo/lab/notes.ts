@@ -1,29 +1,29 @@
 /**
  * Finds deviations from Figure 2 that do not necessarily violate a property, and reports each as a note to the student. Each
- * deviation is detected by a small experiment, which passes real messages between isolated nodes (see probe.ts). If the nodes do
+ * deviation is detected by a small experiment, which passes real messages between isolated nodes (see isolated-node.ts). If the nodes do
  * not follow the message flow that an experiment expects, for example because they use pre-vote, the experiment produces no note.
  */
 import { RULES } from './figure2.ts';
-import { Probe } from './probe.ts';
-import type { Note, Program } from './protocol.ts';
+import { IsolatedNode } from './probe.ts';
+import type { Note, StudentProgram } from './protocol.ts';
 
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */
-function createVoteRequest(program: Program, id: number, term: number): string | undefined {
-  const node = new Probe(program, id);
+function createVoteRequest(program: StudentProgram, id: number, term: number): string | undefined {
+  const node = new IsolatedNode(program, id);
   for (let count = 0; count < term; count++) node.waitForSend();
   return node.state?.currentTerm === term ? node.takeMessage(1) : undefined;
 }
 
-/** Creates a node, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
-function createResponse(program: Program, id: number, term: number, request?: string): string | undefined {
-  const node = new Probe(program, id);
+/** Creates node `id`, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
+function createResponse(program: StudentProgram, id: number, term: number, request?: string): string | undefined {
+  const node = new IsolatedNode(program, id);
   for (let count = 0; count < term; count++) node.waitForSend();
   return node.receive(1, request);
 }
 
 /** Returns n1 as a candidate of term 1, and its requests to n2 and n3. */
-function createCandidate(program: Program): { node: Probe; requestToN2?: string; requestToN3?: string } {
-  const node = new Probe(program, 1);
+function createCandidate(program: StudentProgram): { node: IsolatedNode; requestToN2?: string; requestToN3?: string } {
+  const node = new IsolatedNode(program, 1);
   node.waitForSend();
   const [requestToN2, requestToN3] = [node.takeMessage(2), node.takeMessage(3)];
   const isCandidate = node.state?.currentTerm === 1 && requestToN2 !== undefined && requestToN3 !== undefined;
@@ -37,7 +37,10 @@ function createCandidate(program: Program): { node: Probe; requestToN2?: string;
  * @param prepare creates the node
  * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
  */
-function isElectionPostponed(prepare: () => Probe, deliverEvent: (node: Probe) => boolean): boolean | undefined {
+function isElectionPostponed(
+  prepare: () => IsolatedNode,
+  deliverEvent: (node: IsolatedNode) => boolean,
+): boolean | undefined {
   const controlNode = prepare();
   const startMs = controlNode.nowMs;
   if (!controlNode.waitForSend()) return undefined;
@@ -47,38 +50,39 @@ function isElectionPostponed(prepare: () => Probe, deliverEvent: (node: Probe) =
   return node.nowMs > controlNode.nowMs;
 }
 
-function keepsTimerOnGrantedVote(program: Program): boolean {
+function keepsTimerOnGrantedVote(program: StudentProgram): boolean {
   const request = createVoteRequest(program, 2, 1);
-  const grantVote = (node: Probe): boolean => node.receive(2, request) !== undefined && node.state?.votedFor === 2;
-  return isElectionPostponed(() => new Probe(program, 1), grantVote) === false;
+  const grantVote = (node: IsolatedNode): boolean =>
+    node.receive(2, request) !== undefined && node.state?.votedFor === 2;
+  return isElectionPostponed(() => new IsolatedNode(program, 1), grantVote) === false;
 }
 
-function resetsTimerOnRejectedVote(program: Program): boolean {
+function resetsTimerOnRejectedVote(program: StudentProgram): boolean {
   const [firstRequest, secondRequest] = [createVoteRequest(program, 2, 1), createVoteRequest(program, 3, 1)];
-  const prepare = (): Probe => {
-    const node = new Probe(program, 1);
+  const prepare = (): IsolatedNode => {
+    const node = new IsolatedNode(program, 1);
     node.receive(2, firstRequest);
     return node;
   };
-  const rejectVote = (node: Probe): boolean => {
+  const rejectVote = (node: IsolatedNode): boolean => {
     node.receive(3, secondRequest);
     return node.state?.votedFor === 2;
   };
   return isElectionPostponed(prepare, rejectVote) === true;
 }
 
-function resetsTimerOnHigherTerm(program: Program): boolean {
+function resetsTimerOnHigherTerm(program: StudentProgram): boolean {
   const { requestToN2, requestToN3 } = createCandidate(program);
   const [term2Response, term3Response] = [
     createResponse(program, 2, 2, requestToN2),
     createResponse(program, 3, 3, requestToN3),
   ];
-  const prepare = (): Probe => {
+  const prepare = (): IsolatedNode => {
     const { node } = createCandidate(program);
     node.receive(2, term2Response);
     return node;
   };
-  const raiseTerm = (node: Probe): boolean => {
+  const raiseTerm = (node: IsolatedNode): boolean => {
     const wasFollower = node.state?.role === 'follower';
     node.receive(3, term3Response);
     return wasFollower && node.state?.currentTerm === 3;
@@ -88,10 +92,10 @@ function resetsTimerOnHigherTerm(program: Program): boolean {
 
 /**
  * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from term 2.
- * `request` selects what that response is for: the vote request to n3 (`vote`), a heartbeat to n2 (`heartbeat`), or the vote
- * request to which n2 has already responded (`answered vote`).
+ * @param request the request that this response answers. `vote` is the vote request to n3, `heartbeat` is a heartbeat to n2, and
+ * `answered vote` is the vote request that n2 has already answered.
  */
-function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
+function ignoresHigherTerm(program: StudentProgram, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
   const { node, requestToN2, requestToN3 } = createCandidate(program);
   const heartbeat = node.receive(2, createResponse(program, 2, 0, requestToN2));
   if (node.state?.role !== 'leader') return false;
@@ -106,19 +110,19 @@ function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'an
  * Returns whether a candidate fails to step down. n1 wins term 1 with the vote of n2, and its first message reaches n3, which is
  * a candidate of the same term.
  */
-function staysCandidate(program: Program): boolean {
+function staysCandidate(program: StudentProgram): boolean {
   const { node, requestToN2 } = createCandidate(program);
   node.receive(2, createResponse(program, 2, 0, requestToN2));
   if (node.state?.role !== 'leader' || !node.waitForSend()) return false;
   const heartbeat = node.takeMessage(3);
-  const rival = new Probe(program, 3);
+  const rival = new IsolatedNode(program, 3);
   rival.waitForSend();
   rival.receive(1, heartbeat);
   return heartbeat !== undefined && rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
 }
 
 /** Returns the notes on a program. The result does not depend on a seed. */
-export function findNotes(program: Program): Note[] {
+export function findNotes(program: StudentProgram): Note[] {
   const notes: Note[] = [];
   if (resetsTimerOnRejectedVote(program)) {
     notes.push({
@@ -128,7 +132,7 @@ export function findNotes(program: Program): Note[] {
   }
   if (resetsTimerOnHigherTerm(program)) {
     notes.push({
-      text: 'A follower restarts its election timer whenever it learns of a later term, even without a leader or a granted vote. In this way, a candidate that cannot win can delay one that can.',
+      text: 'A follower restarts its election timer whenever it learns of a later term, even if it has neither heard from a leader nor granted a vote. In this way, a candidate that cannot win can delay one that can.',
       reread: RULES.electionTimer,
     });
   }
@@ -141,7 +145,7 @@ export function findNotes(program: Program): Note[] {
   if (staysCandidate(program)) {
     notes.push({
       text: 'A node stays a candidate after it has heard from the leader of its term, in an election that it can no longer win.',
-      reread: RULES.concede,
+      reread: RULES.candidateStepDown,
     });
   }
   if (ignoresHigherTerm(program, 'vote') || ignoresHigherTerm(program, 'heartbeat')) {
@@ -151,7 +155,7 @@ export function findNotes(program: Program): Note[] {
     });
   } else if (ignoresHigherTerm(program, 'answered vote')) {
     notes.push({
-      text: 'A node drops a second response to the same request, even if it comes from a later term. It learns of that term from another message.',
+      text: 'A node drops a second response to the same request, even if it comes from a later term. The node learns of that term only when another message arrives.',
       reread: RULES.higherTerm,
     });
   }

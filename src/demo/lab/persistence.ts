@@ -8,9 +8,9 @@ import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
 
-/** The slot of the program that holds the rebuilt copy. No node has this id. */
-const COPY_SLOT = 0;
-const COPIES_MAX = 10_000;
+/** The instance id under which the program keeps the rebuilt copy of a node. No node has this id. */
+const COPY_INSTANCE_ID = 0;
+const CACHED_COPIES_MAX = 10_000;
 
 type PersistentField = 'currentTerm' | 'votedFor' | 'log';
 
@@ -47,11 +47,11 @@ export class PersistenceChecker {
     for (const message of step.sent.toReversed()) {
       const fields = findLostFields(step.state, this.#rebuildState(simulation, message));
       if (fields.length === 0) continue;
-      // The state is only known at the end of the step, so a difference at an earlier send may come from a change made after that
-      // send.
+      // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an earlier send
+      // the missing change may not have been made yet.
       if (message === step.sent.at(-1)) {
         this.note ??= {
-          text: `A ${step.state.role} sent ${message.type} while a restart would not have restored its ${fields.join(' and ')}. Nodes were crashed at such moments, and no property broke.`,
+          text: `A ${step.state.role} sent ${message.type} at a moment when a crash would have lost its ${fields.join(' and ')}. The lab crashed nodes at such moments, but no property was violated.`,
           reread: 'State: what is persistent, and when it is written',
         };
       }
@@ -63,12 +63,12 @@ export class PersistenceChecker {
   #rebuildState(simulation: LabSimulation, { from, savedState }: Message): NodeState | undefined {
     const key = `${from} ${savedState}`;
     if (!this.#copies.has(key)) {
-      if (this.#copies.size === COPIES_MAX) this.#copies.clear();
+      if (this.#copies.size === CACHED_COPIES_MAX) this.#copies.clear();
       const copy = simulation.program.handle(
         from,
         { kind: 'start', peers: simulation.node(from).peers, savedState },
         0,
-        COPY_SLOT,
+        COPY_INSTANCE_ID,
       );
       this.#copies.set(key, copy.kind === 'ok' ? copy.state : undefined);
     }

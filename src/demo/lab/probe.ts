@@ -1,17 +1,17 @@
 /** Runs one node on its own, to measure behaviour that its fields do not show, such as when its election timeout ends. */
-import type { NodeEvent, NodeState, Program } from './protocol.ts';
+import type { NodeEvent, NodeState, StudentProgram } from './protocol.ts';
 
-/** Probes keep their node instances in the program's slots above this one, so they never replace a node of a run. */
-const FIRST_SLOT = 100;
+/** Isolated nodes use instance ids above this one, so that they never replace a node of the simulated cluster. */
+const INSTANCE_ID_OFFSET = 100;
 /** A node that is still idle after this many timer events is assumed never to start an election. */
 const TIMER_EVENTS_MAX = 5000;
 
 /** One node of a three-node cluster, with its own clock. It ignores all events once its code has failed. */
-export class Probe {
+export class IsolatedNode {
   /** The node's state, which is undefined after an error. */
   state: NodeState | undefined;
   nowMs = 0;
-  readonly #program: Program;
+  readonly #program: StudentProgram;
   readonly #id: number;
   readonly #randomValue: number;
   readonly #timers = new Map<string, number>();
@@ -21,7 +21,7 @@ export class Probe {
   /**
    * @param randomValue determines the node's random numbers. Every event gets the same value, so that all election timeouts are equal.
    */
-  constructor(program: Program, id: number, randomValue = 0.5) {
+  constructor(program: StudentProgram, id: number, randomValue = 0.5) {
     this.#program = program;
     this.#id = id;
     this.#randomValue = randomValue;
@@ -59,9 +59,9 @@ export class Probe {
   }
 
   #handle(event: NodeEvent): void {
-    const reaction = this.#program.handle(this.#id, event, this.#randomValue, FIRST_SLOT + this.#id);
-    this.state = reaction.kind === 'ok' ? reaction.state : undefined;
-    for (const effect of reaction.effects) {
+    const result = this.#program.handle(this.#id, event, this.#randomValue, INSTANCE_ID_OFFSET + this.#id);
+    this.state = result.kind === 'ok' ? result.state : undefined;
+    for (const effect of result.effects) {
       if (effect.kind === 'send') this.#outbox.set(effect.to, effect.json);
       if (effect.kind === 'setTimer') this.#timers.set(effect.name, this.nowMs + Math.max(1, effect.delayMs));
       if (effect.kind === 'clearTimer') this.#timers.delete(effect.name);
@@ -70,19 +70,19 @@ export class Probe {
 }
 
 /** The range of a program's election timeouts. */
-export interface Timeouts {
+export interface ElectionTimeoutRange {
   readonly shortestMs: number;
   readonly longestMs: number;
 }
 
-const timeoutsByProgram = new WeakMap<Program, Timeouts | undefined>();
+const timeoutsByProgram = new WeakMap<StudentProgram, ElectionTimeoutRange | undefined>();
 
 /** Measures how long new nodes wait before they send their first message. Returns undefined if they never send one. */
-export function measureTimeouts(program: Program): Timeouts | undefined {
+export function measureTimeouts(program: StudentProgram): ElectionTimeoutRange | undefined {
   if (!timeoutsByProgram.has(program)) {
     const timeoutsMs = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((randomValue, i) => {
-      const probe = new Probe(program, 1 + (i % 3), randomValue);
-      return probe.waitForSend() ? [probe.nowMs] : [];
+      const node = new IsolatedNode(program, 1 + (i % 3), randomValue);
+      return node.waitForSend() ? [node.nowMs] : [];
     });
     const range = { shortestMs: Math.min(...timeoutsMs), longestMs: Math.max(...timeoutsMs) };
     timeoutsByProgram.set(program, timeoutsMs.length > 0 ? range : undefined);

@@ -19,7 +19,10 @@ export interface NodeState {
   readonly log: readonly Entry[];
   /** The number of committed entries, regardless of whether the student's code counts indexes from 0 or from 1. */
   readonly commitIndex: number;
-  /** For each peer's id, the number of entries that the leader believes to match. It is absent if the node has no such field. */
+  /**
+   * Maps each peer's id to the number of entries that the leader believes the peer to have. It is absent if the student's class
+   * has no `matchIndex` field.
+   */
   readonly matchIndex?: Readonly<Record<number, number>>;
 }
 
@@ -40,7 +43,8 @@ export type Effect =
   | { readonly kind: 'print'; readonly text: string };
 
 /**
- * A mistake that is not about Raft, such as code that does not load, throws, never returns, or breaks a convention of the lab.
+ * A programming error, as opposed to a violation of Raft's rules. For example, the code does not load, throws, never returns, or
+ * breaks a convention of the lab.
  */
 export interface CodeError {
   readonly kind: 'syntax' | 'exception' | 'convention' | 'limit';
@@ -52,18 +56,19 @@ export interface CodeError {
 }
 
 /** The result of handling an event: the node's effects, and either its new state or an error. */
-export type Reaction =
+export type EventResult =
   | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
   | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
 
-/** The student's code. A program keeps one instance of the student's class per slot. */
-export interface Program {
+/** The student's code. It keeps one instance of the student's class for each instance id. */
+export interface StudentProgram {
   /**
    * @param node the node's id, starting at 1
    * @param randomValue a number in [0, 1) that determines all random numbers of this call
-   * @param slot selects the instance that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
+   * @param instanceId selects the instance that handles the event. It defaults to the node's id. Nodes outside the simulated
+   * cluster use other ids.
    */
-  handle(node: number, event: NodeEvent, randomValue: number, slot?: number): Reaction;
+  handle(node: number, event: NodeEvent, randomValue: number, instanceId?: number): EventResult;
   /**
    * Lets the program leave out `print` effects while nobody reads them, because formatting them can take most of the running
    * time.
@@ -90,7 +95,7 @@ export interface FailureStep {
     | { readonly kind: 'timer'; readonly name: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
     | { readonly kind: 'command'; readonly command: string }
-    /** `isTorn` is true if the crash lost state that the node persisted after its last send. */
+    /** `isTorn` is true if the crash came between the node's last `send()` and a later `persist()`, which was therefore lost. */
     | { readonly kind: 'restart'; readonly isTorn: boolean };
   /** The node's state after the step. It is unchanged if the step ended with an error. */
   readonly state: NodeState;
@@ -104,13 +109,15 @@ export interface FailureStep {
 /** The shortest run that was found to violate a property. */
 export interface Failure {
   readonly stage: Stage;
-  /** The name of the property, such as `Election Safety`, and what it demands. */
+  /** The name of the violated property, such as `Election Safety`. */
   readonly property: string;
+  /** What the property requires. */
   readonly definition: string;
   /** What went wrong, in a sentence. */
   readonly text: string;
-  /** The nodes that are involved in the violation. `index` is the index of the affected log entry, if there is one. */
+  /** The ids of the nodes that are involved in the violation. */
   readonly nodes: readonly number[];
+  /** The index of the affected log entry, if there is one. */
   readonly index?: number;
   /** The state of each node after its constructor, with what the constructor sent and printed. */
   readonly start: readonly Pick<FailureStep, 'node' | 'state' | 'sent' | 'printed'>[];

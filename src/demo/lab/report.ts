@@ -28,7 +28,7 @@ const ERROR_TITLES: Readonly<Record<CodeError['kind'], string>> = {
   limit: 'Your code exceeds a limit of the lab',
 };
 
-/** The ANSI code of each style. Colour only repeats what the text says. */
+/** The ANSI code of each style. Colour carries no information that is not also in the text. */
 const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
   passed: '32',
   failed: '1;31',
@@ -80,7 +80,7 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
 
 function describePass({ stage, runs, faults }: LabResult['passed'][number]): Line {
   const faultsText = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
-  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: held in ${formatCount(runs, 'run')} ${faultsText}.`;
+  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: passed ${formatCount(runs, 'run')} ${faultsText}.`;
   return { margin: '✓ ', text, style: 'passed' };
 }
 

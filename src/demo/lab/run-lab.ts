@@ -74,7 +74,7 @@ export async function runLab(
     worker.kill('SIGKILL');
   };
   const onAbort = (): void => stopWorker();
-  // Counting ticks instead of reading a clock leaves out the time in which the machine was asleep.
+  // The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not count.
   const watchdog = setInterval(() => {
     if (++eventSeconds > EVENT_SECONDS_MAX) stopWorker(EVENT_TIMEOUT_ERROR);
     if (++totalSeconds > TOTAL_SECONDS_MAX) stopWorker(TOTAL_TIMEOUT_ERROR);

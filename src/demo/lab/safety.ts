@@ -8,19 +8,20 @@ import type { CodeError, Entry, NodeState, Stage } from './protocol.ts';
 export const PROPERTY_DEFINITIONS = {
   'Election Safety': 'at most one leader is elected in a term (Figure 3)',
   'Leader Append-Only': 'a leader only appends to its log (Figure 3)',
-  'Log Matching': 'logs that have an entry with the same index and term are equal up to it (Figure 3)',
+  'Log Matching':
+    'if two logs have an entry with the same index and term, they are identical up to that entry (Figure 3)',
   'Leader Completeness': 'the leaders of later terms have all committed entries (Figure 3)',
   'State Machine Safety': 'all nodes commit the same entry at an index (Figure 3)',
   'Committed is stored': 'a committed entry is, and stays, in a majority of the logs (§5.3)',
   'matchIndex is true': 'a leader counts only entries that a peer has stored (§5.3)',
   'Apply in order': 'a node applies each committed command once, in the order of the log (§5.3)',
   'Terms only grow': 'the currentTerm of a running node never decreases (§5.1)',
-  'A leader is elected': 'a majority whose messages arrive elects a leader (§5.2)',
-  'A leader stays': 'there are no elections while the leader is heard (§5.2)',
+  'A leader is elected': 'if a majority of the nodes can communicate, they elect a leader (§5.2)',
+  'A leader stays': 'no election starts while the followers can hear from the leader (§5.2)',
   'Commands arrive': 'a command reaches the logs of all running nodes (§5.3)',
   'Commands are applied': 'all running nodes apply a command (§5.3)',
-  'No storm': 'a node that has nothing new to say waits',
-  'No exception': 'a handler returns, and keeps the conventions of the lab',
+  'No storm': 'nodes do not flood the network with messages',
+  'No exception': 'every handler returns normally and follows the conventions of the lab',
 } as const;
 
 export type Property = keyof typeof PROPERTY_DEFINITIONS;

@@ -19,7 +19,7 @@ const CALLS_PER_EVENT_MAX = 500;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
-/** How many of an event's first random numbers fall into the same tenth of [0, 1). See `#generateRandom`. */
+/** The number of random numbers at the start of an event that all fall into the same tenth of [0, 1). See `#generateRandom`. */
 const SIMILAR_NUMBERS_COUNT = 8;
 
 const TIMER_REMEDY = 'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
@@ -46,8 +46,11 @@ const FORBIDDEN_GLOBALS = {
 /** Records what a node does while it handles one event. */
 export class Sandbox {
   effects: Effect[] = [];
-  /** The first mistake of the current event. It is also stored here because the student's code may catch the exception. */
-  mistake: CodeErrorException | undefined;
+  /**
+   * The first error of the current event. It is stored in addition to being thrown, because the student's code may catch the
+   * exception.
+   */
+  firstError: CodeErrorException | undefined;
   isMuted = false;
   #randomValue = 0;
   #randomCallCount = 0;
@@ -55,16 +58,16 @@ export class Sandbox {
 
   beginEvent(randomValue: number): void {
     this.effects = [];
-    this.mistake = undefined;
+    this.firstError = undefined;
     this.#randomValue = randomValue;
     this.#randomCallCount = 0;
     this.#printCount = 0;
   }
 
-  /** Ends the current event with a mistake. */
-  fail(mistake: CodeErrorException): never {
-    this.mistake ??= mistake;
-    throw mistake;
+  /** Ends the current event with an error. */
+  fail(error: CodeErrorException): never {
+    this.firstError ??= error;
+    throw error;
   }
 
   /** Creates the values that replace global variables. */
@@ -89,7 +92,8 @@ export class Sandbox {
         apply: () => reject(name),
         construct: () => reject(name),
         get(_, key) {
-          // Students guard their debug output with an environment variable, and use `instanceof Date` when they copy values.
+          // These two uses are allowed: students check `process.env` before they print debug output, and use `instanceof Date`
+          // when they copy values.
           if (name === 'process' && key === 'env') return {};
           return key === Symbol.hasInstance ? () => false : reject(`${name}.${String(key)}`);
         },
@@ -180,9 +184,9 @@ export class Sandbox {
   }
 
   /**
-   * Returns the next random number of the current event. The search chooses `randomValue` to give a node a short or a long
-   * timeout. The next few numbers stay close to that value, because a node may restart its timer twice in one event. Later
-   * numbers cover the whole range, for code that retries until it gets a suitable number.
+   * Returns the next random number of the current event. The first number is `randomValue`, which decides whether the node gets a
+   * short or a long timeout. The next few numbers stay close to that value, because a node may restart its timer twice in one
+   * event. Later numbers cover the whole range, for code that retries until it gets a suitable number.
    */
   #generateRandom(): number {
     const callIndex = this.#randomCallCount++;

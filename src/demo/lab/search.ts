@@ -5,16 +5,16 @@ import { Adversary } from './adversary.ts';
 import { diagnose } from './diagnose.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
-import type { Failure, LabResult, Program, SentMessage, Stage } from './protocol.ts';
+import type { Failure, LabResult, StudentProgram, SentMessage, Stage } from './protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
-import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
+import { type FailedRun, type RunSetup, playRun, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './simulation.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
-/** A run ends with a fault-free phase if its number is a multiple of this interval. */
+/** Every run whose number is a multiple of this interval ends with a fault-free phase. */
 const FAULT_FREE_RUN_INTERVAL = 5;
-const LEADER_PERIODS_MAX = 6;
+const LEADERSHIP_PERIODS_MAX = 6;
 /** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
 const UNPERSISTED_RUNS_FACTOR = 2;
 
@@ -39,15 +39,15 @@ export interface CheckOptions {
 
 /** Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report. */
 function playNumberedRun(
-  setup: Setup,
+  setup: RunSetup,
   runNumber: number,
-  persistence: PersistenceChecker | undefined,
+  persistenceChecker: PersistenceChecker | undefined,
 ): FailedRun | undefined {
   return playRun(setup, (simulation) => {
     const random = new Random(`${setup.seed}/adversary`);
     if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
-    const adversary = new Adversary(simulation, random, persistence);
-    adversary.runLeadershipPeriods(1 + (runNumber % LEADER_PERIODS_MAX));
+    const adversary = new Adversary(simulation, random, persistenceChecker);
+    adversary.runLeadershipPeriods(1 + (runNumber % LEADERSHIP_PERIODS_MAX));
     return runNumber % FAULT_FREE_RUN_INTERVAL === 0
       ? adversary.planFaultFreePhase()
       : adversary.planPhaseWithDivergedLogs();
@@ -55,16 +55,16 @@ function playNumberedRun(
 }
 
 /**
- * Returns the length by which runs are compared. A liveness failure gets a penalty, because a safety failure points at the
- * mistake more exactly.
+ * Returns a score by which failing runs are compared, where lower is better. It is the number of actions plus a penalty for a
+ * liveness failure, because a safety failure locates the mistake more precisely.
  */
-function measureRunLength({ actions, faultFreePlan }: FailedRun): number {
+function scoreRun({ actions, faultFreePlan }: FailedRun): number {
   return actions.length + (faultFreePlan !== undefined && actions.length > 0 ? 10 : 0);
 }
 
 function findShortest(runs: readonly FailedRun[]): FailedRun {
   return at(
-    runs.map(shrink).toSorted((a, b) => measureRunLength(a) - measureRunLength(b)),
+    runs.map(shrink).toSorted((a, b) => scoreRun(a) - scoreRun(b)),
     0,
   );
 }
@@ -119,16 +119,16 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
  * const { outcome } = checkProgram(program, { seed: 1 });
  * if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
-export function checkProgram(program: Program, { seed, onProgress }: CheckOptions): LabResult {
+export function checkProgram(program: StudentProgram, { seed, onProgress }: CheckOptions): LabResult {
   const passed: LabResult['passed'][number][] = [];
-  const persistence = new PersistenceChecker();
+  const persistenceChecker = new PersistenceChecker();
   program.setMuted?.(true);
   for (const { stage, sizes, runCounts } of STAGE_PLANS) {
     onProgress?.({ stage, passed: [...passed] });
     let runCount = 0;
     for (const [position, clusterSize] of sizes.entries()) {
       const getPlannedRunCount = (): number =>
-        at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+        at(runCounts, position) * (persistenceChecker.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
       const failedRuns: FailedRun[] = [];
       for (
         let runNumber = 0;
@@ -136,7 +136,7 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
         runNumber++, runCount++
       ) {
         const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}/${runNumber}` };
-        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistence : undefined);
+        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistenceChecker : undefined);
         if (run !== undefined) failedRuns.push(run);
         if (run?.actions.length === 0) break;
       }
@@ -159,6 +159,6 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS,
     });
   }
-  const notes = [...findNotes(program), ...(persistence.note === undefined ? [] : [persistence.note])];
+  const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
   return { seed, passed, notes, outcome: { kind: 'passed' } };
 }

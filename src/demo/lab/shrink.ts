@@ -1,9 +1,10 @@
 /**
- * Plays a run from plain data, and shrinks a failing run by removing actions for as long as the same property is still violated.
+ * Runs and replays simulations. It also shrinks a failing run by removing actions for as long as the same property is still
+ * violated.
  */
 import { Random } from '../../lib/random.ts';
 import { checkLiveness } from './liveness.ts';
-import type { Program, Stage } from './protocol.ts';
+import type { StudentProgram, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
 import { type Action, type FaultFreePlan, type Message, LabSimulation } from './simulation.ts';
 
@@ -13,8 +14,8 @@ const FAULT_FREE_REPLAYS_MAX = 100;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
 
-export interface Setup {
-  readonly program: Program;
+export interface RunSetup {
+  readonly program: StudentProgram;
   readonly stage: Stage;
   readonly clusterSize: number;
   readonly seed: string;
@@ -22,7 +23,7 @@ export interface Setup {
 
 /** A run that violated a property. It can be replayed from `setup`, `actions` and `faultFreePlan`. */
 export interface FailedRun {
-  readonly setup: Setup;
+  readonly setup: RunSetup;
   /** The actions before the fault-free phase. */
   readonly actions: readonly Action[];
   readonly faultFreePlan: FaultFreePlan | undefined;
@@ -35,7 +36,7 @@ export interface FailedRun {
  * @param play executes the actions, and returns the plan of the fault-free phase that should follow, if any
  */
 export function playRun(
-  setup: Setup,
+  setup: RunSetup,
   play: (simulation: LabSimulation) => FaultFreePlan | undefined,
 ): FailedRun | undefined {
   const simulation = new LabSimulation(setup.program, setup.clusterSize, setup.stage);
@@ -69,17 +70,17 @@ function findMessage({ sentMessages }: LabSimulation, original: Message): Messag
 
 /** Repeats actions, and skips those that have become impossible. */
 function replay(
-  setup: Setup,
+  setup: RunSetup,
   actions: readonly Action[],
   faultFreePlan: FaultFreePlan | undefined,
 ): FailedRun | undefined {
   return playRun(setup, (simulation) => {
-    for (const { id, node, move, randomValue } of actions) {
-      if (move.kind === 'message') {
-        const message = findMessage(simulation, move.message);
-        if (message !== undefined) simulation.execute({ id, node, move: { kind: 'message', message }, randomValue });
-      } else if (move.kind !== 'command' || simulation.node(node).state.role === 'leader') {
-        simulation.execute({ id, node, move, randomValue });
+    for (const { id, node, trigger, randomValue } of actions) {
+      if (trigger.kind === 'message') {
+        const message = findMessage(simulation, trigger.message);
+        if (message !== undefined) simulation.execute({ id, node, trigger: { kind: 'message', message }, randomValue });
+      } else if (trigger.kind !== 'command' || simulation.node(node).state.role === 'leader') {
+        simulation.execute({ id, node, trigger, randomValue });
       }
     }
     return faultFreePlan;

@@ -5,10 +5,10 @@
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
-import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, FailureStep } from './protocol.ts';
+import type { Effect, NodeEvent, NodeState, StudentProgram, SentMessage, Stage, FailureStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
-/** A node may count timer ticks without any visible effect. One step then keeps firing its timers, at most this many times. */
+/** A node may count timer ticks without any visible effect, so one step may fire its timers repeatedly, up to this many times. */
 const TICKS_MAX = 1000;
 /** A step keeps only its last lines of output, at most this many, because a node may print at every tick. */
 const PRINTED_LINES_MAX = 25;
@@ -32,8 +32,8 @@ export interface Message extends SentMessage {
   deliveryCount: number;
 }
 
-/** What an action does to its node. */
-export type Move =
+/** The input that triggers a step of a node. */
+export type Trigger =
   | { readonly kind: 'timer' }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'command' }
@@ -45,16 +45,16 @@ export type Move =
    */
   | { readonly kind: 'restart'; readonly sendCount?: number };
 
-/** A move that is applied to a specific node. A run can be replayed from the list of its actions. */
+/** A trigger for a specific node. A run can be replayed from the list of its actions. */
 export interface Action {
   /** The id is unique in the run, and stays the same when other actions are removed. */
   readonly id: number;
   readonly node: number;
-  readonly move: Move;
+  readonly trigger: Trigger;
   readonly randomValue: number;
   /**
-   * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. A `timer` move with
-   * this field fires exactly one timer.
+   * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. If it is set, a
+   * `timer` trigger fires exactly one timer.
    */
   readonly atMs?: number;
 }
@@ -102,7 +102,7 @@ export function findNextTimer(node: LabNode): { readonly name: string; readonly 
 }
 
 export class LabSimulation {
-  readonly program: Program;
+  readonly program: StudentProgram;
   readonly stage: Stage;
   readonly nodes: readonly LabNode[];
   readonly majority: number;
@@ -113,7 +113,7 @@ export class LabSimulation {
   readonly sentMessages: Message[] = [];
   #commandCount = 0;
 
-  constructor(program: Program, size: number, stage: Stage) {
+  constructor(program: StudentProgram, size: number, stage: Stage) {
     const ids = Array.from({ length: size }, (_, position) => position + 1);
     this.program = program;
     this.stage = stage;
@@ -141,7 +141,7 @@ export class LabSimulation {
       const action: Action = {
         id: -node.id,
         node: node.id,
-        move: { kind: 'restart' },
+        trigger: { kind: 'restart' },
         randomValue: random.ratio(),
       };
       this.#boot(node, this.#recordStep(this.startSteps, action, { kind: 'restart', isTorn: false }));
@@ -149,24 +149,24 @@ export class LabSimulation {
   }
 
   /**
-   * Executes an action, and returns its step. A `timer` move at a node without timers does nothing.
+   * Executes an action, and returns its step. A `timer` trigger for a node without timers does nothing.
    * @throws {Violation} if a property breaks. The step is then the last of `steps`.
    */
   execute(action: Action): Step | undefined {
-    const { move } = action;
+    const { trigger } = action;
     const node = this.node(action.node);
     node.clockMs = action.atMs ?? node.clockMs;
-    switch (move.kind) {
+    switch (trigger.kind) {
       case 'timer':
         return this.#fireTimers(node, action);
       case 'message': {
-        const { id, from, json, deliveryCount } = move.message;
+        const { id, from, json, deliveryCount } = trigger.message;
         const step = this.#recordStep(this.steps, action, {
           kind: 'message',
           id,
           isRepeated: deliveryCount > 0,
         });
-        move.message.deliveryCount += 1;
+        trigger.message.deliveryCount += 1;
         return this.#handleEvent(node, step, { kind: 'message', from, json });
       }
       case 'command': {
@@ -175,12 +175,12 @@ export class LabSimulation {
         return this.#handleEvent(node, this.#recordStep(this.steps, action, event), event);
       }
       case 'restart': {
-        if (move.sendCount !== undefined) this.#withdrawMessages(node, move.sendCount);
+        if (trigger.sendCount !== undefined) this.#withdrawMessages(node, trigger.sendCount);
         const isTorn = node.savedState !== node.savedStateAtCrash;
         return this.#boot(node, this.#recordStep(this.steps, action, { kind: 'restart', isTorn }));
       }
       default:
-        return unreachable(move);
+        return unreachable(trigger);
     }
   }
 
@@ -243,23 +243,24 @@ export class LabSimulation {
   }
 
   #handleEvent(node: LabNode, step: Step, event: NodeEvent): Step {
-    const reaction = this.program.handle(node.id, event, step.action.randomValue);
-    for (const effect of reaction.effects) this.#applyEffect(node, step, effect);
-    if (reaction.kind === 'error') {
-      const { error } = reaction;
+    const result = this.program.handle(node.id, event, step.action.randomValue);
+    for (const effect of result.effects) this.#applyEffect(node, step, effect);
+    if (result.kind === 'error') {
+      const { error } = result;
       throw new Violation('No exception', `n${node.id} stops with an error.`, [node.id], { error });
     }
     const previousState = event.kind === 'start' ? undefined : node.state;
     const committedCount = this.safety.committed.length;
-    node.state = reaction.state;
-    step.state = reaction.state;
+    node.state = result.state;
+    step.state = result.state;
     this.safety.checkState(node, previousState);
-    for (const effect of reaction.effects) {
+    for (const effect of result.effects) {
       if (effect.kind !== 'apply' || effect.command === null) continue;
       this.safety.checkApply(node.id, effect.command, node.appliedCount++);
     }
-    // A later restart normally simulates a crash right after this step's last send. If the step has committed an entry, the
-    // safety checker has already recorded the commit, so the crash must happen after the whole step instead.
+    // Records which persisted state a later restart will find. Normally the simulated crash happens right after this step's last
+    // send. If the step has committed an entry, the safety checker has already recorded the commit, so the crash must happen
+    // after the whole step instead.
     const lastMessage = this.safety.committed.length > committedCount ? undefined : step.sent.at(-1);
     node.savedStateAtCrash = lastMessage === undefined ? node.savedState : lastMessage.savedState;
     return step;

@@ -12,18 +12,18 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 //   Keep their names and meanings, and keep them public (a getter will do, a #field will not).
 //   The roles are the three strings below. Add any other fields, methods, messages and timers.
 // * An entry is { term, command }. log[0] is a placeholder, so that the first entry is log[1], as
-//   in the paper. If you prefer log[0], start with an empty log and a commitIndex of -1.
-// * Every call runs to its end at once. There is no async, await or Promise, and no loop can
+//   in the paper. To count from 0 instead, start with an empty log and a commitIndex of -1.
+// * Every method call is synchronous. There is no async, await or Promise, and no loop can
 //   wait: a reply is a message of its own, which arrives in a later call of onMessage.
 // * Time comes only from io.setTimer, not from setTimeout or Date. Randomness comes from io.random.
 // * A node sends only to io.peers, never to itself. One call may use io at most 500 times.
 // * Messages and saved state are copied as JSON, so they cannot hold a Map, a Set or a function.
-// * A message may be lost, late, reordered or repeated. When the network works, it takes 5 ms.
-//   Election timeouts of 150 to 300 ms and a heartbeat every 50 ms fit that. A majority must
-//   then elect a leader that stays, and all running nodes must get and apply a new command.
+// * A message may be lost, late, reordered or repeated. Without faults, it arrives after 5 ms.
+//   Election timeouts of 150 to 300 ms and a heartbeat every 50 ms work well. Without faults, a majority
+//   must elect a stable leader, and all running nodes must get and apply a new command.
 // * In stage 4, a node may crash at any time, even right after io.send. It loses its fields and
 //   timers, and its state machine is empty again. Only what it gave to io.persist survives.
-// * console.log prints in the report, at the step that called it.
+// * The output of console.log appears in the report, at the step that printed it.
 // * You may import your own files by relative paths, but no packages.
 
 /** The node's only interface to the network, timers, storage and its state machine. */
@@ -87,8 +87,8 @@ export interface AppendEntriesReply {
   term: number;
   success: boolean;
   /**
-   * On success, the index up to which the request has shown the two logs to agree. Figure 2 has no
-   * such result, because there the leader knows which request a reply belongs to.
+   * On success, the last index that the request proved to match the leader's log. Figure 2 has no
+   * such field, because it assumes that the leader knows which request a reply belongs to.
    */
   matchIndex: number;
 }
@@ -114,7 +114,7 @@ export default class Raft {
   constructor(io: Io, saved?: Saved) {
     this.io = io;
     // Stage 1: start the election timer.
-    // Stage 4: "State". Continue from "saved".
+    // Stage 4: restore the persistent state from "saved" (see "State" in Figure 2).
   }
 
   onTimer(name: string): void {
@@ -127,7 +127,7 @@ export default class Raft {
     // Stage 3: leaderCommit, the last rule of Leaders, and the first rule of All Servers.
   }
 
-  /** A client's command. It is only given to a node whose role is 'leader'. */
+  /** Handles a client's command. The lab calls it only on a node whose role is 'leader'. */
   onCommand(command: string): void {
     // Stage 2: the second rule of Leaders.
   }

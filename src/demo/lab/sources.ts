@@ -20,7 +20,7 @@ const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/pars
 
 /** The remedy for every kind of asynchronous code. */
 export const ASYNC_REMEDY =
-  'Handle each event to its end: a reply arrives as a later call of onMessage, and a delay ends with a call of onTimer.';
+  'Handle each event synchronously. Replies arrive in later calls to onMessage, and timers fire in later calls to onTimer.';
 
 const FILE_BYTES_MAX = 1 << 20;
 
@@ -82,8 +82,8 @@ export class Sources {
     return this.#exports;
   }
 
-  /** Returns the lines of the student's code in the stack of an error, the innermost first. */
-  readStack(error: unknown): readonly Location[] {
+  /** Returns the locations in an error's stack trace that are in the student's code, innermost first. */
+  getStackLocations(error: unknown): readonly Location[] {
     const frames = String(getValueAtPath(error, 'stack')).matchAll(/^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm);
     const paths = [...this.#sourceTextByPath.keys()];
     return Array.from(frames, ([, file, line]) => this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)));
@@ -163,7 +163,7 @@ export class Sources {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
       });
-      // The inner function lets the student declare variables with the names of globals.
+      // The inner function creates a new scope, so that the student can declare variables that shadow these parameters.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
       const runModule: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
         filename: `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`,
@@ -175,7 +175,7 @@ export class Sources {
       // Sucrase reports the position of a syntax error in the field `pos`. V8 detects some further syntax errors, and reports
       // their position in the stack trace.
       const offset = isObject(error) ? error['pos'] : undefined;
-      const location = typeof offset === 'number' ? locateOffset(offset) : this.readStack(error)[0];
+      const location = typeof offset === 'number' ? locateOffset(offset) : this.getStackLocations(error)[0];
       const message = getErrorMessage(error).replace(/ \(\d+:\d+\)$/, '');
       throw new CodeErrorException({ kind: 'syntax', message, ...(location && { location }) });
     }
@@ -187,7 +187,10 @@ function readSource(path: string): string {
   if (stats?.isFile() !== true)
     throw createConventionError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');
   if (stats.size > FILE_BYTES_MAX)
-    throw createConventionError(`${path} is larger than 1 MiB.`, 'Give the lab the source of your node.');
+    throw createConventionError(
+      `${path} is larger than 1 MiB.`,
+      'Pass the path of the source file that defines your node.',
+    );
   return readFileSync(path, 'utf8').replace(/^\ufeff?(?:#!.*)?/, '');
 }
 
@@ -214,7 +217,10 @@ function mayHaveModuleState(tokens: readonly Token[]): boolean {
   });
 }
 
-/** `async` and `await` are also valid names of fields. As keywords they come before a function or an operand. */
+/**
+ * Whether a token is the keyword `async` or `await`. Both words are also valid field names, so they count as keywords only before
+ * a function or an operand.
+ */
 function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
   const { type, text } = at(tokens, index);
   if (type === 'async') return true;

@@ -1,6 +1,6 @@
 /**
- * Finds out why a cluster makes no progress in the fault-free phase, from the steps of its nodes and the timers that they set.
- * The comment on each detector states the mistake that it finds.
+ * Diagnoses why a cluster makes no progress in the fault-free phase. The diagnosis is based on the steps of the nodes and the
+ * timers that they set. The comment on each detector states the mistake that it finds.
  */
 import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
@@ -21,12 +21,12 @@ import {
   isUpToDate,
   isElectionWin,
   listEarlierSteps,
-  readField,
+  readMessageField,
 } from './trace.ts';
 import type { LabNode } from './simulation.ts';
 
 const listFaultFreeSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
-const countMsBetween = (first: TracedStep, second: TracedStep): number =>
+const getElapsedMs = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
 /**
@@ -45,7 +45,8 @@ const detectRejectedVote: Detector = (step, trace) => {
   const term = senderState.currentTerm;
   if (state.currentTerm > term || !isUpToDate(senderState, previousState)) return undefined;
   if (state.currentTerm < term) {
-    // A node that has had a leader may rightly ignore candidates for a while (§6).
+    // A node that has recently heard from a leader may ignore vote requests (§6), so this is a mistake only if no leader has ever
+    // sent a message.
     if (trace.messages.some(({ purpose }) => purpose === 'append request')) return undefined;
     return createFinding(
       step,
@@ -56,15 +57,15 @@ const detectRejectedVote: Detector = (step, trace) => {
   if (state.votedFor === from) {
     if (step.sent.length === 0)
       return createFinding(step, `n${node} votes for n${from}, but sends no response.`, RULES.respond);
-    if (readField(step.sent[0], 'voteGranted') !== false) return undefined;
+    if (readMessageField(step.sent[0], 'voteGranted') !== false) return undefined;
     return createFinding(
       step,
       `n${node} has votedFor n${from}, but its response to n${from} refuses the vote.`,
-      RULES.vote,
+      RULES.grantVote,
     );
   }
   if (state.votedFor === null) {
-    if (readField(step.sent[0], 'voteGranted') === true) return undefined;
+    if (readMessageField(step.sent[0], 'voteGranted') === true) return undefined;
     const comparison = isUpToDate(previousState, senderState) ? 'as up-to-date as' : 'more up-to-date than';
     const text = `n${node} has not voted in term ${term}, and refuses its vote to n${from}, whose log ${formatLog(senderState)} is ${comparison} its own ${formatLog(previousState)}.`;
     return createFinding(step, text, RULES.upToDate);
@@ -75,7 +76,7 @@ const detectRejectedVote: Detector = (step, trace) => {
 };
 
 /** A candidate requests no votes, or does not start a new term. */
-const detectEmptyCampaign: Detector = (step) => {
+const detectIncompleteElectionStart: Detector = (step) => {
   const { node, input, previousState, state, sent } = step;
   if (input.kind !== 'timer' || state.role !== 'candidate') return undefined;
   if (isElectionStart(step) && sent.length === 0)
@@ -129,7 +130,7 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
   }
   return createFinding(
     lastTimerEndStep,
-    `${text} Its last timer ended in this step, and a timer fires only once.`,
+    `${text} Its last timer fired or was cleared in this step, and a timer fires only once.`,
     node.state.role === 'candidate' ? RULES.campaign : RULES.electionTimer,
   );
 }
@@ -137,47 +138,52 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
 /** The election timeouts give no candidate enough time to win. */
 function findBadTimeouts(trace: Trace): Finding | undefined {
   const electionAttempts = listFaultFreeSteps(trace).filter(isElectionAttempt);
-  const ownSteps = electionAttempts.filter(({ node }) => node === electionAttempts.at(-1)?.node);
-  const gapsMs = ownSteps
+  const sameNodeAttempts = electionAttempts.filter(({ node }) => node === electionAttempts.at(-1)?.node);
+  const gapsMs = sameNodeAttempts
     .slice(1)
-    .map((step, i) => countMsBetween(at(ownSteps, i), step))
+    .map((step, i) => getElapsedMs(at(sameNodeAttempts, i), step))
     .toSorted((a, b) => a - b);
   if (gapsMs.length < 3) return undefined;
-  const step = at(ownSteps, 1);
+  const step = at(sameNodeAttempts, 1);
   const [medianMs, longestMs] = [at(gapsMs, gapsMs.length >> 1), at(gapsMs, gapsMs.length - 1)];
   if (medianMs <= 2 * LATENCY_MS) {
     const text = `n${step.node} starts a new election after about ${medianMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
     return createFinding(step, text, RULES.timing);
   }
-  const competingAttempts = electionAttempts.filter((other) => Math.abs(countMsBetween(other, step)) <= LATENCY_MS);
+  const competingAttempts = electionAttempts.filter((other) => Math.abs(getElapsedMs(other, step)) <= LATENCY_MS);
   if (longestMs - at(gapsMs, 0) > LATENCY_MS || competingAttempts.length < 2) return undefined;
   const text = `${formatNodes(competingAttempts.map(({ node }) => node))} start their elections together, every ${longestMs} ms, and split the vote each time.`;
   return createFinding(step, text, RULES.splitVote);
 }
 
 /** The node with the most up-to-date log could win, but does not start an election. */
-function findIdleNode(trace: Trace, runningNodes: readonly LabNode[]): Finding | undefined {
+function findNodeThatNeverCampaigns(trace: Trace, runningNodes: readonly LabNode[]): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
-  const bestNode = runningNodes.find((node) => runningNodes.every((peer) => isUpToDate(node.state, peer.state)));
-  const ownSteps = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === bestNode?.id);
-  if (bestNode === undefined || bestNode.state.role === 'leader' || ownSteps.some(isElectionAttempt)) return undefined;
+  const mostUpToDateNode = runningNodes.find((node) =>
+    runningNodes.every((peer) => isUpToDate(node.state, peer.state)),
+  );
+  const ownSteps = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === mostUpToDateNode?.id);
+  if (mostUpToDateNode === undefined || mostUpToDateNode.state.role === 'leader' || ownSteps.some(isElectionAttempt))
+    return undefined;
   const rejection = faultFreeSteps.find(
     ({ node, state, receivedMessage }) =>
-      node === bestNode.id && receivedMessage?.purpose === 'vote request' && state.votedFor !== receivedMessage.from,
+      node === mostUpToDateNode.id &&
+      receivedMessage?.purpose === 'vote request' &&
+      state.votedFor !== receivedMessage.from,
   );
   if (
     rejection !== undefined &&
     (rejection.effects.some(({ kind }) => kind === 'setTimer') || faultFreeSteps.some(isElectionStart))
   ) {
     const isTimerRestarted = rejection.effects.some(({ kind }) => kind === 'setTimer');
-    const text = `n${bestNode.id} could win with its log, but starts no election${isTimerRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
+    const text = `n${mostUpToDateNode.id} could win with its log, but starts no election${isTimerRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ', and it also refuses to vote for the other nodes'}.`;
     return createFinding(rejection, text, RULES.electionTimer);
   }
-  const timeoutStep = faultFreeSteps.find(({ node, input }) => node === bestNode.id && input.kind === 'timer');
+  const timeoutStep = faultFreeSteps.find(({ node, input }) => node === mostUpToDateNode.id && input.kind === 'timer');
   const text =
     timeoutStep === undefined
-      ? `No timer of n${bestNode.id} fires in all that time.`
-      : `The timers of n${bestNode.id} fire, but it starts no election.`;
+      ? `No timer of n${mostUpToDateNode.id} fires while the cluster has no leader.`
+      : `The timers of n${mostUpToDateNode.id} fire, but it starts no election.`;
   return createFinding(timeoutStep, text, RULES.electionTimer, RULES.campaign);
 }
 
@@ -199,16 +205,16 @@ function findFailedElection(trace: Trace): Finding | undefined {
   return createFinding(
     attempt,
     text,
-    ...(lastResponse === undefined ? [RULES.respond, RULES.vote] : [RULES.vote, RULES.majority]),
+    ...(lastResponse === undefined ? [RULES.respond, RULES.grantVote] : [RULES.grantVote, RULES.majority]),
   );
 }
 
 /** A node starts an election although a leader of its term is running. */
 const detectNeedlessElection: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
-  const isDeposed =
+  const hasSteppedDownInSameTerm =
     previousState.role === 'leader' && state.role !== 'leader' && state.currentTerm === previousState.currentTerm;
-  if (isDeposed || (previousState.role === 'leader' && isElectionStart(step))) {
+  if (hasSteppedDownInSameTerm || (previousState.role === 'leader' && isElectionStart(step))) {
     return createFinding(
       step,
       `n${node} leads term ${previousState.currentTerm}, and becomes a ${state.role} although it has heard of no later term.`,
@@ -220,7 +226,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
   const electionWinStep = earlierSteps.findLast(
     (each) => isElectionWin(each) && each.state.currentTerm === previousState.currentTerm,
   );
-  if (electionWinStep === undefined || countMsBetween(electionWinStep, step) <= 2 * LATENCY_MS) return undefined;
+  if (electionWinStep === undefined || getElapsedMs(electionWinStep, step) <= 2 * LATENCY_MS) return undefined;
   const leader = electionWinStep.node;
   const lastHeardStep = earlierSteps.findLast(
     (each) =>
@@ -229,22 +235,22 @@ const detectNeedlessElection: Detector = (step, trace) => {
       each.receivedMessage.senderState.currentTerm === previousState.currentTerm,
   );
   if (lastHeardStep === undefined) {
-    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${countMsBetween(electionWinStep, step)} ms until n${node} starts an election.`;
+    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${getElapsedMs(electionWinStep, step)} ms until n${node} starts an election.`;
     return createFinding(electionWinStep, text, RULES.heartbeat);
   }
-  const msSinceLastHeard = countMsBetween(lastHeardStep, step);
+  const msSinceLastHeard = getElapsedMs(lastHeardStep, step);
   const isTimerReset = lastHeardStep.effects.some((effect) => effect.kind === 'setTimer' && effect.name === input.name);
   if (!isTimerReset && msSinceLastHeard < 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0)) {
-    const text = `n${node} hears from its leader n${leader}, and starts an election only ${msSinceLastHeard} ms later. This step did not postpone its timeout.`;
+    const text = `n${node} hears from its leader n${leader}, and starts an election only ${msSinceLastHeard} ms later. This step did not postpone its election timeout.`;
     return createFinding(lastHeardStep, text, RULES.electionTimer);
   }
   const text = `After this step, n${leader} sends n${node} nothing for ${msSinceLastHeard} ms, and n${node} starts an election.`;
-  const idleTimerStep = earlierSteps
+  const timerStepWithoutMessages = earlierSteps
     .slice(earlierSteps.indexOf(lastHeardStep))
     .find((each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0);
   const detail =
-    idleTimerStep?.input.kind === 'timer'
-      ? ` Meanwhile the timer "${idleTimerStep.input.name}" of n${leader} fires, and sends nothing.`
+    timerStepWithoutMessages?.input.kind === 'timer'
+      ? ` Meanwhile the timer "${timerStepWithoutMessages.input.name}" of n${leader} fires, and sends nothing.`
       : '';
   return createFinding(lastHeardStep.receivedMessage?.sendingStep, text + detail, RULES.heartbeat);
 };
@@ -261,7 +267,7 @@ const detectCandidateIgnoringLeader: Detector = (step) => {
   return createFinding(
     step,
     `n${node} hears from n${receivedMessage.from}, the leader of its own term, and stays a candidate.`,
-    RULES.concede,
+    RULES.candidateStepDown,
   );
 };
 
@@ -274,17 +280,17 @@ export function explainLostLeader(trace: Trace): Finding | undefined {
 export function explainNoLeader(trace: Trace, runningNodes: readonly LabNode[]): Finding | undefined {
   return (
     findUncountedVotes(trace) ??
-    runDetectors(trace, [detectRejectedVote, detectEmptyCampaign], listFaultFreeSteps(trace)) ??
+    runDetectors(trace, [detectRejectedVote, detectIncompleteElectionStart], listFaultFreeSteps(trace)) ??
     findMissingTimer(trace, runningNodes) ??
     explainLostLeader(trace) ??
     findBadTimeouts(trace) ??
-    findIdleNode(trace, runningNodes) ??
+    findNodeThatNeverCampaigns(trace, runningNodes) ??
     findFailedElection(trace)
   );
 }
 
 /** Explains why the last command has not reached the log of a node, or has not been applied by it. */
-export function explainLostCommand(trace: Trace, node: LabNode): Finding | undefined {
+export function explainUnappliedCommand(trace: Trace, node: LabNode): Finding | undefined {
   const commandStep = trace.steps.findLast(({ input }) => input.kind === 'command');
   if (commandStep?.input.kind !== 'command') return undefined;
   const { command } = commandStep.input;
@@ -295,7 +301,7 @@ export function explainLostCommand(trace: Trace, node: LabNode): Finding | undef
     return createFinding(
       commandStep,
       `n${leader.id} gets the command ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
-      RULES.command,
+      RULES.clientCommand,
     );
   const laterSteps = trace.steps.slice(trace.steps.indexOf(commandStep));
   const requests = laterSteps.filter(
@@ -339,7 +345,7 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
   const matchingEntryCount = countCommonEntries(leader.state.log, node.state.log);
   const logsText = `The log ${formatLog(node.state)} of n${node.id} matches the log ${formatLog(leader.state)} of n${leader.id} up to index ${matchingEntryCount}.`;
   const requestsWithNextEntry = requests.filter(({ receivedMessage }) => {
-    const prevLogIndex = readField(receivedMessage, 'prevLogIndex');
+    const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
     return (
       hasEntry(receivedMessage, leader.state.log[matchingEntryCount]) &&
       (typeof prevLogIndex !== 'number' || prevLogIndex <= matchingEntryCount)
@@ -347,16 +353,16 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
   });
   const lastWithNextEntry = requestsWithNextEntry.at(-1);
   if (lastWithNextEntry !== undefined && requestsWithNextEntry.length > 2) {
-    const isRejected = readField(lastWithNextEntry.sent[0], 'success') === false;
+    const isRejected = readMessageField(lastWithNextEntry.sent[0], 'success') === false;
     const text = `${logsText} n${node.id} receives the next entry again and again, but does not store it.`;
     return createFinding(
       lastWithNextEntry,
       text,
-      ...(isRejected ? [RULES.consistency, RULES.replicate] : [RULES.conflict, RULES.append]),
+      ...(isRejected ? [RULES.consistencyCheck, RULES.replicate] : [RULES.conflict, RULES.append]),
     );
   }
   const lastRequest = requests.at(-1)?.receivedMessage;
-  const prevLogIndex = readField(lastRequest, 'prevLogIndex');
+  const prevLogIndex = readMessageField(lastRequest, 'prevLogIndex');
   const isPrevIndexTooHigh = typeof prevLogIndex === 'number' && prevLogIndex > matchingEntryCount;
   const detail = isPrevIndexTooHigh
     ? `still sends it prevLogIndex ${prevLogIndex}, and never goes back far enough`
@@ -368,7 +374,7 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
  * Explains a message storm, in which nodes send far too many messages. The explanation depends on whether timers or responses
  * trigger most of the sends.
  */
-export function explainStorm(trace: Trace): Finding | undefined {
+export function explainMessageStorm(trace: Trace): Finding | undefined {
   const sendingSteps = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);
   const timerSteps = sendingSteps.filter(({ receivedMessage }) => receivedMessage === undefined);
   const responseSteps = sendingSteps.filter(
@@ -382,9 +388,9 @@ export function explainStorm(trace: Trace): Finding | undefined {
     return findBadTimeouts(trace) ?? createFinding(step, text, RULES.heartbeat);
   }
   const text = `n${node} answers each message of n${received.from} with a new one at once, so the exchange never pauses.`;
-  if (readField(received, 'success') !== false) return createFinding(step, text, RULES.replicate);
+  if (readMessageField(received, 'success') !== false) return createFinding(step, text, RULES.replicate);
   const request = received.sendingStep.receivedMessage;
-  const prevLogIndex = readField(request, 'prevLogIndex');
+  const prevLogIndex = readMessageField(request, 'prevLogIndex');
   const detail = `n${received.from} has the log ${formatLog(received.senderState)}, and keeps refusing requests${prevLogIndex === undefined ? '' : ` with prevLogIndex ${prevLogIndex}`}.`;
-  return createFinding(step, `${text} ${detail}`, RULES.replicate, RULES.consistency);
+  return createFinding(step, `${text} ${detail}`, RULES.replicate, RULES.consistencyCheck);
 }

@@ -22,7 +22,7 @@ export function readCommand(command: unknown): string | null {
   return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : truncateAndSanitize(command);
 }
 
-/** Infers from the first node how a solution indexes its log, and then reads the state of all its nodes. */
+/** Reads the state of a solution's nodes. The constructor inspects one node to infer how the solution indexes its log. */
 export class StateReader {
   readonly #sources: Sources;
   /** The number of placeholder entries at the start of the log, which is 0 or 1. */
@@ -126,7 +126,7 @@ export class StateReader {
     }
     if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
       throw this.#createFieldError('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
-    // A log that starts empty may leave index 0 unused.
+    // Some solutions start with an empty array and store their first entry at index 1, which leaves a hole at index 0.
     const firstIndex = 0 in log ? this.#placeholderCount : 1;
     let entries: Entry[] | undefined;
     for (let i = firstIndex; i < log.length; i++) {
@@ -149,6 +149,7 @@ export class StateReader {
     if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
     const getMatchIndex = (id: number): unknown =>
       matchIndex instanceof Map ? matchIndex.get(id) : Reflect.get(matchIndex, id);
+    // An entry for 0 but none for the highest id means that the student indexes by position instead of by id.
     if (getMatchIndex(0) !== undefined && getMatchIndex(peers.length + 1) === undefined) return undefined;
     const matchIndexByPeer: Record<number, number> = {};
     for (const peer of peers) {

@@ -7,11 +7,11 @@ import { formatEntry } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
-export type Purpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
+export type MessagePurpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
 
 /** A message, with the step that sent it. */
 export interface TracedMessage extends Message {
-  readonly purpose: Purpose;
+  readonly purpose: MessagePurpose;
   readonly sendingStep: TracedStep;
   /** The state of the sender at the end of that step. */
   readonly senderState: NodeState;
@@ -50,7 +50,7 @@ export function createFinding(step: TracedStep | undefined, text: string, ...rer
   return { step, text, reread };
 }
 
-/** Returns the first finding of the first detector that has one. */
+/** Runs the detectors in order, each on all steps, and returns the first finding. */
 export function runDetectors(trace: Trace, detectors: readonly Detector[], steps = trace.steps): Finding | undefined {
   for (const detector of detectors) {
     for (const step of steps) {
@@ -75,7 +75,7 @@ export function isElectionWin({ previousState, state }: Step): boolean {
   return state.role === 'leader' && previousState.role !== 'leader';
 }
 
-function inferPurpose(step: TracedStep, { to }: Message): Purpose {
+function inferPurpose(step: TracedStep, { to }: Message): MessagePurpose {
   const { receivedMessage } = step;
   if (receivedMessage?.from === to && receivedMessage.purpose === 'vote request') return 'vote response';
   if (receivedMessage?.from === to && receivedMessage.purpose === 'append request') return 'append response';
@@ -116,13 +116,13 @@ export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly T
  * Returns a field of a message if the student has named it as Figure 2 does. The value may improve a hint, but must never decide
  * whether a run passes.
  */
-export function readField(message: Message | undefined, name: string): number | boolean | undefined {
+export function readMessageField(message: Message | undefined, name: string): number | boolean | undefined {
   const body: unknown = JSON.parse(message?.json ?? 'null');
   const value: unknown = typeof body === 'object' && body !== null ? Reflect.get(body, name) : undefined;
   return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
 }
 
-/** Whether a message seems to carry an entry, because the entry's command occurs in it as a value. */
+/** Whether a message seems to carry a log entry. This is a heuristic: it looks for the entry's command among the JSON values. */
 export function hasEntry(message: Message | undefined, entry: Entry | undefined): boolean {
   if (message === undefined || entry === undefined || entry.command === null) return false;
   return [',', '}', ']'].some((end) => message.json.includes(JSON.stringify(entry.command) + end));

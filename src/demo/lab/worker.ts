@@ -4,7 +4,7 @@ import { performance } from 'node:perf_hooks';
 import { getErrorCode } from '../../lib/errors.ts';
 import type { Location } from './code-error.ts';
 import { loadProgram } from './load-program.ts';
-import type { CodeError, LabResult, Program } from './protocol.ts';
+import type { CodeError, LabResult, StudentProgram } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
@@ -14,8 +14,9 @@ const HEARTBEAT_INTERVAL_MS = 100;
  */
 const SLOW_EVENT_MS = 20;
 /**
- * Shrinking reproduces an error hundreds of times, which takes too long if the failing event is slow. This constant limits the
- * total time spent in slow, failing events. Beyond it, the error is reported at once, without the run that led to it.
+ * The limit on the total time spent in slow events that end in an error. Shrinking a failing run repeats its error hundreds of
+ * times, which takes too long if the event is slow. Once the limit is exceeded, the error is reported at once, without the run
+ * that led to it.
  */
 const SLOW_ERRORS_MS_MAX = 4000;
 
@@ -52,7 +53,7 @@ export function runWorker(path: string, seed: number): void {
       if (nowMs > (isEventSlow ? nextHeartbeatMs : eventStartMs + SLOW_EVENT_MS)) sendHeartbeat(nowMs, loop);
     },
   });
-  const program: Program = {
+  const program: StudentProgram = {
     setMuted: (isMuted) => loadedProgram.setMuted?.(isMuted),
     handle(node, event, randomValue, slot) {
       const isFirstEvent = eventStartMs === 0;

@@ -12,7 +12,8 @@ export const GLOSSARY: readonly {
     candidate: 'A server that has begun a new term, voted for itself, and asks the others for their votes (§5.2).',
     leader:
       'The server that won the election of a term. It appends the commands of clients and replicates them (§5.3).',
-    majority: 'More than half of all voting servers, whether they run or not. Any two majorities share a server.',
+    majority:
+      'More than half of all voting servers, whether or not they are running. Any two majorities share a server.',
     'election timeout':
       'How long a server waits, without hearing from a leader or granting a vote, before it starts an election. It is randomized (§5.2).',
     RequestVote:
@@ -80,11 +81,11 @@ export const GLOSSARY: readonly {
     'no-op':
       'An empty entry that each new leader appends. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
     'short heartbeats':
-      'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that an AppendEntries of the same leader has checked.',
+      'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that have passed a consistency check by the same leader.',
     'faster log repair':
       'A rejection says where the logs may agree, so that the leader can lower `nextIndex` by more than one (end of §5.3).',
     'saved commitIndex':
-      'Figure 2 resets `commitIndex` to 0 at a restart. Our servers save it along with other writes, and restart from the saved value, which may be behind.',
+      'Figure 2 resets `commitIndex` to 0 at a restart. Our servers save it along with other writes, and restart from the saved value, which may be out of date.',
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },

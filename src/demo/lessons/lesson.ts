@@ -23,11 +23,11 @@ export interface LessonSetup extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
   readonly title: string;
-  /** Whether time runs when the lesson opens. By default, time is stopped. */
+  /** Whether the simulation is running when the lesson opens. By default, it is paused. */
   readonly isRunning?: true;
-  /** The script lines that run before the student can act. */
+  /** The script lines that set up the cluster before the student can act. */
   readonly prelude: readonly string[];
-  /** The text beside the picture, of at most 320 characters. It may contain `code` and **bold** terms. */
+  /** The text that is shown beside the cluster view, at most 320 characters long. It may contain `code` and **bold** terms. */
   readonly text: string;
   readonly question?: Question;
   /** The goals are conditions in script syntax. The lesson is solved as soon as all of them hold. */
@@ -36,7 +36,9 @@ export interface LessonSetup extends RunSetup {
   readonly hints: readonly string[];
   /** The explanation that is shown once the lesson is solved. */
   readonly explanation: string;
-  /** The script lines that reach the goals. In the tour, at most one line is an action, and the others let time run. */
+  /**
+   * The script lines that reach the goals. In the tour, at most one line acts on the cluster, and the others only advance time.
+   */
   readonly solution: readonly string[];
 }
 
@@ -52,7 +54,7 @@ export function createQuestion(text: string, ...choices: readonly string[]): Que
   };
 }
 
-/** Starts the run of a lesson, and plays its prelude. `perform` executes the actions of the prelude, which cannot be undone. */
+/** Starts the run of a lesson, and executes the lines of its prelude with `perform`. The student cannot undo these lines. */
 export async function startLesson(
   lesson: LessonSetup,
   executor: Executor,

@@ -1,35 +1,35 @@
 /**
- * Tests a level by playing it. The solution must solve the level, must need each of its actions, and must fail if all of Raft's
- * rules are enabled. The typical wrong attempts (`# try`) must not solve the level. Each failed check names the line or the goal
- * that caused the failure.
+ * Validates a level by playing it. The solution must solve the level. It must stop working if any of its actions is omitted, or
+ * if the disabled rule is enabled again. The wrong attempts (`# try`) must not solve the level. Each failed check names the line
+ * or the goal that caused the failure.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { matchesCommand } from '../../sim/script/commands.ts';
 import { parseAction, parseGoals } from './lesson.ts';
-import { type Level, isAction } from './level.ts';
+import { type Level, actsOnCluster } from './level.ts';
 import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 
 /** The result of one check, in a sentence. */
-export interface LevelFinding {
+export interface LevelCheckResult {
   readonly hasPassed: boolean;
   readonly text: string;
 }
 
-/** Longer texts do not fit beside a picture, and cannot be read at a glance. */
+/** Longer texts do not fit beside the cluster view, and cannot be read at a glance. */
 const TEXT_CHARACTERS_MAX = 320;
 const HINT_CHARACTERS_MAX = 160;
 
 /** An upper bound on how long a client keeps retrying a rejected request or membership change. */
 const RETRY_MS_MAX = 40_000;
 
-/** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
-export async function* checkLevel(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
+/** Checks a level. Each result is yielded as soon as it is known, because playing the level is slow. */
+export async function* checkLevel(level: Level, executor: Executor): AsyncGenerator<LevelCheckResult> {
   const { lineNumbers, prelude, solution, wrongAttempts } = level;
   yield* checkLengths(level);
   try {
-    yield* checkTools(level, solution, lineNumbers.solution);
+    yield* checkCommandsAreAllowed(level, solution, lineNumbers.solution);
     const result = await playLevel(level, solution, executor);
     const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
     await waitForOutcomes(result.outcomes, executor);
@@ -42,7 +42,7 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
     for (const problem of problems) yield { hasPassed: false, text: `The solution fails: ${problem}` };
     // If the solution itself does not work, checking its variants would prove nothing.
     if (solution.length > 0 && problems.length === 0) {
-      yield { hasPassed: true, text: `The solution ${describeOutcome(result)}` };
+      yield { hasPassed: true, text: `The solution ${describePlayResult(result)}` };
       yield* checkVariants(level, executor);
     }
     for (const [i, { actions }] of wrongAttempts.entries())
@@ -54,7 +54,7 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 }
 
 /** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */
-async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
+async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelCheckResult> {
   const { broken, ...levelWithAllRules } = level;
   const { solution, lineNumbers } = level;
   if (broken !== undefined)
@@ -63,7 +63,7 @@ async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<
       await playLevel(levelWithAllRules, solution, executor),
     );
   for (const [i, text] of solution.entries()) {
-    if (!isAction(text)) continue;
+    if (!actsOnCluster(text)) continue;
     const result = await playLevel(level, solution.toSpliced(i, 1), executor);
     yield checkUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, result);
   }
@@ -74,32 +74,32 @@ async function* checkWrongAttempt(
   actions: readonly string[],
   lineNumber: number,
   executor: Executor,
-): AsyncGenerator<LevelFinding> {
+): AsyncGenerator<LevelCheckResult> {
   const lineNumbers = actions.map(() => lineNumber);
-  yield* checkTools(level, actions, lineNumbers);
+  yield* checkCommandsAreAllowed(level, actions, lineNumbers);
   const result = await playLevel(level, actions, executor);
   const outcomes = result.outcomes.slice(level.prelude.length);
   // A wrong attempt may send a request that never gets a response. The outcomes are therefore awaited only if the attempt
   // contains a membership change.
   if (actions.some((text) => parseAction(text).kind === 'change')) await waitForOutcomes(outcomes, executor);
   for (const text of describeFailures(outcomes, actions, lineNumbers)) yield { hasPassed: false, text };
-  yield checkUnsolved(`The try "${actions.join('; ')}" (line ${lineNumber})`, result);
+  yield checkUnsolved(`The wrong attempt "${actions.join('; ')}" (line ${lineNumber})`, result);
 }
 
 /**
- * Lets time run until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
- * the last line.
+ * Advances time until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
+ * the last script line has run.
  */
 async function waitForOutcomes(outcomes: PlayResult['outcomes'], { time }: Executor): Promise<void> {
   const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);
   if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);
 }
 
-function checkUnsolved(subject: string, result: PlayResult): LevelFinding {
-  return { hasPassed: result.evidence === undefined, text: `${subject} ${describeOutcome(result)}` };
+function checkUnsolved(subject: string, result: PlayResult): LevelCheckResult {
+  return { hasPassed: result.evidence === undefined, text: `${subject} ${describePlayResult(result)}` };
 }
 
-function describeOutcome({ evidence, elapsedMs }: PlayResult): string {
+function describePlayResult({ evidence, elapsedMs }: PlayResult): string {
   if (evidence === undefined) return 'does not solve the level';
   return `solves the level after ${Math.round(elapsedMs)} ms: ${evidence.join('; ')}`;
 }
@@ -124,24 +124,24 @@ function describeUnmetGoals(level: Level, executor: Executor): readonly string[]
   });
 }
 
-function checkLengths({ text, explanation, hints }: Level): readonly LevelFinding[] {
+function checkLengths({ text, explanation, hints }: Level): readonly LevelCheckResult[] {
   return [
     ...[text, explanation].filter(({ length }) => length > TEXT_CHARACTERS_MAX),
     ...hints.filter(({ length }) => length > HINT_CHARACTERS_MAX),
   ].map((each) => ({
     hasPassed: false,
-    text: `Too long to be read at a glance, with ${each.length} characters: "${each.slice(0, 40)}…"`,
+    text: `Too long to be read at a glance (${each.length} characters): "${each.slice(0, 40)}…"`,
   }));
 }
 
 // Reports each action in `commands` that the level does not offer to the student.
-function* checkTools(
-  { tools }: Level,
+function* checkCommandsAreAllowed(
+  { allowedCommands }: Level,
   commands: readonly string[],
   lineNumbers: readonly number[],
-): Generator<LevelFinding> {
+): Generator<LevelCheckResult> {
   for (const [i, text] of commands.entries())
-    if (isAction(text) && !tools.some((tool) => matchesCommand(tool, text)))
+    if (actsOnCluster(text) && !allowedCommands.some((tool) => matchesCommand(tool, text)))
       yield {
         hasPassed: false,
         text: `line ${lineNumbers[i]}: "${text}": "# tools" does not offer this command`,

@@ -1,13 +1,15 @@
 /** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
-import { type Level, CHARACTERS_MAX, parseLevel } from './level.ts';
+import { type Level, LEVEL_CHARACTERS_MAX, parseLevel } from './level.ts';
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 
 const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */
-const BYTES_MAX = 3 * CHARACTERS_MAX;
-/** Deflate makes a text only slightly longer at worst, and base64 takes four characters for three bytes. */
+const BYTES_MAX = 3 * LEVEL_CHARACTERS_MAX;
+/**
+ * An upper bound on the length of a valid link. Deflate expands its input only slightly at worst, and base64 adds another third.
+ */
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */

@@ -55,7 +55,7 @@ export async function playLevel(level: Level, lines: readonly string[], executor
   if (executor.findEvidence(goals) !== undefined)
     throw new OxideError(
       'bad_request',
-      `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the learner does anything`,
+      `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`,
     );
   const startMs = executor.clock.nowMs();
   for (const line of [...lines, `run ${FINAL_RUN_MS}ms`]) {
@@ -91,7 +91,8 @@ async function runUntilConditionOrGoals(
 }
 
 /**
- * Executes an action and waits for its end. Returns the reason if it fails. A request whose outcome is unknown has not failed.
+ * Executes an action and waits for it to finish. Returns the reason if it fails. A request whose outcome is unknown does not
+ * count as failed.
  */
 async function tryAction(
   action: Action,
@@ -100,8 +101,8 @@ async function tryAction(
   isRejectionExpected: boolean,
 ): Promise<string | undefined> {
   const { leader, nodes } = executor.cluster.view();
-  // In a request, only `via` names a node, because a value may look like a node's name. A `run until` line may name a node that
-  // is still being added.
+  // Check that the nodes named by the action exist. In a request, only the `via` suffix is checked, because a key or value may
+  // look like a node name. A `run until` line is exempt, because it may name a node that is still being added.
   const nodeNames = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
   const missingNode = nodeNames?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
   if (missingNode !== undefined && action.kind !== 'runFor') return `there is no ${missingNode}`;

@@ -14,12 +14,12 @@ import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
 export interface Level extends LessonSetup {
-  /** The chapter of a built-in level. It is empty for a level that a teacher has written. */
+  /** The title of the chapter that a built-in level belongs to. It is empty for a level that a teacher has written. */
   readonly chapter: string;
   /** The section of the Raft paper that the level is about. */
   readonly paperSection: string;
   /** The commands that the student may use, in the order in which the page lists them. */
-  readonly tools: readonly CommandDefinition[];
+  readonly allowedCommands: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
   readonly wrongAttempts: readonly WrongAttempt[];
   readonly nearMisses: readonly NearMiss[];
@@ -38,7 +38,7 @@ export interface NearMiss {
 export interface WrongAttempt {
   /** The script lines of the attempt. */
   readonly actions: readonly string[];
-  /** The feedback that is shown if these actions have not reached the goal. */
+  /** The feedback that is shown if the student makes this attempt. */
   readonly feedback: string;
 }
 
@@ -65,8 +65,8 @@ type HeaderName = (typeof HEADERS)[number];
 /** The part of a level that a line belongs to: a header, the prelude or the solution. */
 type Part = HeaderName | 'prelude' | 'solution';
 
-/** The size limit of a level, which may come from a link. */
-export const CHARACTERS_MAX = 20_000;
+/** The maximum length of a level's text. The limit is needed because a level may come from an untrusted link. */
+export const LEVEL_CHARACTERS_MAX = 20_000;
 /**
  * The limit on the virtual time of a prelude. Under a write load, simulating this much time takes about twenty seconds, during
  * which the student has to wait.
@@ -81,7 +81,8 @@ const ANSWERS_MAX = 6;
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
 export function parseLevel(source: string): Level {
-  if (source.length > CHARACTERS_MAX) throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
+  if (source.length > LEVEL_CHARACTERS_MAX)
+    throw new ScriptFailure(1, `A level has at most ${LEVEL_CHARACTERS_MAX} characters`);
   // After this step, the lines contain no control characters.
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
@@ -121,7 +122,7 @@ export function parseLevel(source: string): Level {
     explanation: getValues('why').join(' '),
     paperSection: getValues('rule').join(' '),
     hints: getValues('hint'),
-    tools: getLines('tools').flatMap(splitList).map(parseTool),
+    allowedCommands: getLines('tools').flatMap(splitList).map(parseAllowedCommand),
     goals: getLines('goal').map(validateGoal),
     wrongAttempts: getLines('try').map(parseWrongAttempt),
     nearMisses: getLines('close').map(parseNearMiss),
@@ -158,7 +159,7 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
 function checkPrelude({ nodes, prelude }: Level, lineNumber: number): void {
   if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
-    throw new ScriptFailure(lineNumber, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
+    throw new ScriptFailure(lineNumber, `At most ${NODES_MAX} nodes are allowed, including those added before "# you"`);
   // A `run until` counts with its full timeout, because its condition may never hold.
   const preludeMs = prelude
     .map(parseAction)
@@ -176,20 +177,23 @@ function createName(title: string): string {
 }
 
 export function isLevel(lesson: LessonSetup): lesson is Level {
-  return 'tools' in lesson;
+  return 'allowedCommands' in lesson;
 }
 
-/** Whether a script line acts on the cluster, rather than only letting time run. */
-export function isAction(line: string): boolean {
+/** Whether a script line acts on the cluster, rather than only advancing time. */
+export function actsOnCluster(line: string): boolean {
   return parseAction(line).kind !== 'runFor';
 }
 
 /** Counts the actions in the solution of a level. Returns 0 for a level without a solution. */
 export function countSolutionActions({ solution }: Pick<Level, 'solution'>): number {
-  return solution.filter(isAction).length;
+  return solution.filter(actsOnCluster).length;
 }
 
-/** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
+/**
+ * Parses a header value such as `5 nodes, seed 27, n3 n1 first`, where `n3 n1 first` is the order in which election timeouts
+ * fire. Only the number of nodes is required.
+ */
 function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'timeoutOrder'> {
   const [, nodeCountText, seedText = '1', orderText = ''] =
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
@@ -219,10 +223,11 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
 }
 
 /**
- * Parses a tool, that is, a command that the student may use. The tool is named by a prefix of the command's syntax. For example,
- * `heal` names the command that heals all links, and `heal n1>n2` names the command that heals one link.
+ * Parses one item of the `# tools` header, which lists the commands that the student may use. An item is a prefix of the
+ * command's syntax. For example, `heal` names the command that heals all links, and `heal n1>n2` names the command that heals one
+ * link.
  */
-function parseTool(tool: Line): CommandDefinition {
+function parseAllowedCommand(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ syntax }) => [syntax, syntax.split(' ')[0] ?? syntax]));
   return findCommand(tool.value) ?? throwUnknownWord(tool, 'command', [...names]);
 }
@@ -232,17 +237,17 @@ function validateGoal(goal: Line): string {
   return parseCondition(goal.value) === undefined ? throwUnknownWord(goal, 'condition', forms) : goal.value;
 }
 
-/** Parses `crash n1; heal => What to say.` */
+/** Parses the value of a `# try` header, which has the form `command; command => feedback`. */
 function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
   const [actions = '', feedback = ''] = value.split(/\s*=>\s*/);
-  if (feedback === '') throw createSyntaxError(lineNumber, 'try: crash n1; heal => What to say then.');
+  if (feedback === '') throw createSyntaxError(lineNumber, 'try: crash n1; heal => Feedback for the student.');
   return {
     actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, lineNumber })),
     feedback,
   };
 }
 
-/** Parses `leader n2; copies 2 => What is missing.` */
+/** Parses the value of a near-miss header, which has the form `condition; condition => feedback`. */
 function parseNearMiss({ value, lineNumber }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
   if (text === '') throw createSyntaxError(lineNumber, 'close: leader n2; copies 2 => What is still missing.');
@@ -269,7 +274,9 @@ function parseWord<Word extends string>(input: Line, category: string, knownWord
 function throwUnknownWord({ value, lineNumber }: Line, category: string, knownWords: readonly string[]): never {
   const nearestWord = findNearestWord(value, knownWords);
   const hint =
-    nearestWord === undefined ? `there are ${knownWords.slice(0, 20).join(', ')}` : `did you mean "${nearestWord}"?`;
+    nearestWord === undefined
+      ? `expected one of ${knownWords.slice(0, 20).join(', ')}`
+      : `did you mean "${nearestWord}"?`;
   throw new ScriptFailure(lineNumber, `There is no ${category} "${value.slice(0, 40)}": ${hint}`);
 }
 

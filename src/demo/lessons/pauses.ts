@@ -1,6 +1,6 @@
 /**
- * Stops time in a level when the student may want to act, so that no level needs quick reactions. This module also chooses the
- * feedback on the student's moves, which are the commands that the student has executed.
+ * Pauses the simulation of a level when the student may want to act, so that no level needs quick reactions. This module also
+ * chooses the feedback on the commands that the student has executed.
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
@@ -9,12 +9,12 @@ import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from './lesson.ts';
-import { isAction, type Level } from './level.ts';
+import { actsOnCluster, type Level } from './level.ts';
 
-/** The student's moves, oldest first. */
-type Moves = readonly TimedCommand[];
+/** The commands that the student has executed, oldest first. */
+type StudentCommands = readonly TimedCommand[];
 
-/** Moves with less time between them count as simultaneous. */
+/** Two commands count as simultaneous if at most this much time passes between them. */
 const SIMULTANEOUS_MS = 100;
 /**
  * The cluster counts as quiet after this long without a change. This exceeds two election timeouts, so a candidate gets a second
@@ -22,15 +22,15 @@ const SIMULTANEOUS_MS = 100;
  */
 const QUIET_MS = 1500;
 /**
- * Time stops after this long in any case, because under a write load the logs never stop changing, and a client may wait for a
- * long time.
+ * The simulation pauses after this long even if the cluster is not quiet. Under a write load the logs never stop changing, and a
+ * client may wait a long time for its response.
  */
 const RUN_MS_MAX = 6000;
 
 /** The reason for a pause when nothing will change until the student acts. */
 export const QUIET_REASON = 'Nothing more happens by itself.';
 
-/** This sentence is appended to the reason for a pause if the solution would make its next move now. */
+/** This sentence is appended to the reason for a pause if the level's solution would execute its next command now. */
 const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
@@ -45,10 +45,10 @@ const RESPONSE_REASONS: Readonly<Record<RequestStatus, string>> = {
 };
 
 /**
- * Returns a function to call while time runs. That function returns the reason to pause now, in lesson markup, or undefined if
- * time should keep running.
+ * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as lesson text,
+ * or undefined if the simulation should continue.
  */
-export function watchForPause(level: Level, executor: Executor, moves: Moves): () => string | undefined {
+export function watchForPause(level: Level, executor: Executor, commands: StudentCommands): () => string | undefined {
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
   const [startMs, startResponseCount] = [executor.clock.nowMs(), executor.responseCount];
   const startLeaderTerms = new Set(
@@ -56,8 +56,8 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
       .filter(isLeader)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
-  const startNearMiss = findNearMiss(level, executor);
-  const wasSolutionWaiting = findNextSolutionStep(level, moves, executor) === 'wait';
+  const startNearMiss = findNearMissFeedback(level, executor);
+  const wasSolutionWaiting = findNextSolutionStep(level, commands, executor) === 'wait';
   let lastChange = { state: '', atMs: startMs };
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
@@ -67,10 +67,10 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
       executor.responseCount === startResponseCount
         ? electionText
         : RESPONSE_REASONS[executor.lastRequestStatus ?? 'waiting'];
-    if (wasSolutionWaiting && findNextSolutionStep(level, moves, executor) === 'move')
+    if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
       return `${eventText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (eventText !== undefined) return eventText;
-    const nearMiss = findNearMiss(level, executor) ?? startNearMiss;
+    const nearMiss = findNearMissFeedback(level, executor) ?? startNearMiss;
     if (nearMiss !== startNearMiss) return nearMiss;
     // Terms do not count as a change: without pre-vote, failed elections raise them for ever.
     const state = servers.map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index]).join();
@@ -80,16 +80,19 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
   };
 }
 
-/** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
-export function getPauseText(level: Level, executor: Executor, moves: Moves, reason: string): string {
+/**
+ * Returns the text to show at a pause. The level's feedback on the student's commands takes precedence over the generic `reason`.
+ */
+export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
   const feedback =
-    reason === '' ? undefined : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
-  // A wrong attempt can have the same moves as the solution. In that case, its feedback is shown only once the cluster is quiet.
-  const earlyFeedback = findNextSolutionStep(level, moves, executor) === undefined ? feedback : undefined;
-  const comment =
-    (reason.endsWith(QUIET_REASON) ? feedback : undefined) ?? findNearMiss(level, executor) ?? earlyFeedback;
-  if (comment === undefined) return reason;
-  return reason.endsWith(GOOD_MOMENT_HINT) ? `${comment} ${GOOD_MOMENT_HINT}` : comment;
+    reason === '' ? undefined : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, commands))?.feedback;
+  // A wrong attempt can consist of the first commands of the solution. In that case, its feedback is shown only once the cluster
+  // is quiet.
+  const earlyFeedback = findNextSolutionStep(level, commands, executor) === undefined ? feedback : undefined;
+  const levelFeedback =
+    (reason.endsWith(QUIET_REASON) ? feedback : undefined) ?? findNearMissFeedback(level, executor) ?? earlyFeedback;
+  if (levelFeedback === undefined) return reason;
+  return reason.endsWith(GOOD_MOMENT_HINT) ? `${levelFeedback} ${GOOD_MOMENT_HINT}` : levelFeedback;
 }
 
 function describeQuietCluster(servers: readonly ServerState[]): string {
@@ -105,42 +108,49 @@ function isLeader({ role, status }: ServerState): boolean {
 }
 
 /** Returns the text of the level's first near miss whose conditions all hold now. */
-export function findNearMiss({ nearMisses }: Level, executor: Executor): string | undefined {
+export function findNearMissFeedback({ nearMisses }: Level, executor: Executor): string | undefined {
   return nearMisses.find(({ conditions }) =>
     parseGoals({ goals: conditions }).every((each) => executor.isConditionMet(each)),
   )?.text;
 }
 
 /**
- * Whether the student's moves match the lines of a wrong attempt. The student must also have let time run exactly where the
- * attempt does, because the same actions can have different effects with different timing.
+ * Whether the student's commands match the lines of a wrong attempt. The student must also have advanced time exactly where the
+ * attempt does, because the same commands can have different effects with different timing.
  */
-function matchesAttempt(lines: readonly string[], moves: Moves): boolean {
+function matchesAttempt(lines: readonly string[], commands: StudentCommands): boolean {
   const actions = lines.flatMap((line, i) =>
-    isAction(line) ? { line, isAfterWait: !isAction(lines[i - 1] ?? line) } : [],
+    actsOnCluster(line) ? { line, isAfterWait: !actsOnCluster(lines[i - 1] ?? line) } : [],
   );
   return (
-    actions.length === moves.length &&
+    actions.length === commands.length &&
     actions.every(({ line, isAfterWait }, i) => {
-      const { atMs } = at(moves, i);
-      const elapsedMs = atMs - (moves[i - 1]?.atMs ?? atMs);
-      return matchesLine(moves, i, line) && (isAfterWait ? elapsedMs > 0 : elapsedMs <= SIMULTANEOUS_MS);
+      const { atMs } = at(commands, i);
+      const elapsedMs = atMs - (commands[i - 1]?.atMs ?? atMs);
+      return matchesLine(commands, i, line) && (isAfterWait ? elapsedMs > 0 : elapsedMs <= SIMULTANEOUS_MS);
     })
   );
 }
 
-/** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
-function findNextSolutionStep({ solution }: Level, moves: Moves, executor: Executor): 'move' | 'wait' | undefined {
-  const elapsedMs = executor.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
-  let index = 0;
+/**
+ * Returns whether the level's solution acts or waits after the student's commands. Returns undefined if the student has deviated
+ * from the solution or has completed it.
+ */
+function findNextSolutionStep(
+  { solution }: Level,
+  commands: StudentCommands,
+  executor: Executor,
+): 'act' | 'wait' | undefined {
+  const elapsedMs = executor.clock.nowMs() - (commands.at(-1)?.atMs ?? 0);
+  let matchedCount = 0;
   for (const line of solution) {
     const step = parseAction(line);
     if (step.kind !== 'runFor') {
-      if (index === moves.length) return 'move';
-      if (!matchesLine(moves, index, line)) return undefined;
-      index += 1;
+      if (matchedCount === commands.length) return 'act';
+      if (!matchesLine(commands, matchedCount, line)) return undefined;
+      matchedCount += 1;
     } else if (
-      index === moves.length &&
+      matchedCount === commands.length &&
       (step.until === undefined ? elapsedMs < step.ms : !executor.isConditionMet(step.until))
     )
       return 'wait';
@@ -149,14 +159,16 @@ function findNextSolutionStep({ solution }: Level, moves: Moves, executor: Execu
 }
 
 /**
- * Whether the move at `index` matches a script line. A request line without `via` also matches a move with `via`, provided that
- * no earlier move has named that node. The word `next` is ignored in both the move and the line.
+ * Whether the student's command at `index` matches a script line. Two differences are tolerated:
+ *
+ * - The command names a node with `via` and the line does not, provided that no earlier command has named that node.
+ * - Only one of them has the word `next`, as in `hold next append`.
  */
-function matchesLine(moves: Moves, index: number, line: string): boolean {
-  const { text = '' } = moves[index] ?? {};
+function matchesLine(commands: StudentCommands, index: number, line: string): boolean {
+  const { text = '' } = commands[index] ?? {};
   const [viaSuffix, node = ''] = / via (n\d)$/.exec(text) ?? [];
   const isUnmentionedNode =
-    viaSuffix !== undefined && !moves.slice(0, index).some((action) => action.text.includes(node));
-  const moveText = isUnmentionedNode && !line.includes(' via ') ? text.slice(0, -viaSuffix.length) : text;
-  return moveText.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
+    viaSuffix !== undefined && !commands.slice(0, index).some((action) => action.text.includes(node));
+  const commandText = isUnmentionedNode && !line.includes(' via ') ? text.slice(0, -viaSuffix.length) : text;
+  return commandText.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
 }

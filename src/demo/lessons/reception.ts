@@ -7,7 +7,7 @@ import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
-export interface ReceptionContext {
+export interface RaftVariant {
   /** The name of the mutant that switches off a rule of Raft, if the run has one. */
   readonly broken?: string | undefined;
   /** The extensions that are enabled. If this field is undefined, all extensions are enabled. */
@@ -15,8 +15,8 @@ export interface ReceptionContext {
 }
 
 /**
- * The context in which the receiver checks one message. The `predict…` functions take it, and return a phrase for what the
- * receiver will do, such as `grant its vote`.
+ * The context in which the receiver checks one message. Each `predict…` function takes this context and returns a phrase that
+ * says what the receiver will do, such as `grant its vote`.
  */
 interface DeliveryContext {
   readonly message: Message;
@@ -32,17 +32,17 @@ interface DeliveryContext {
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
-export function explainReception(message: Message, frame: Frame, context: ReceptionContext): DeliveryPreview {
+export function previewDelivery(message: Message, frame: Frame, context: RaftVariant): DeliveryPreview {
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
-  if (status === 'lost') return createUndeliveredPreview(`n${to} will never receive it`, 'The message was lost');
+  if (status === 'lost') return createUndeliverablePreview(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
-    return createUndeliveredPreview(`n${to} will not receive it`, `n${to} is down`);
+    return createUndeliverablePreview(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
-    return createUndeliveredPreview(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+    return createUndeliverablePreview(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   if (lacksHandshake === true)
-    return createUndeliveredPreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
+    return createUndeliverablePreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
@@ -56,14 +56,14 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
-    return createUndeliveredPreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+    return createUndeliverablePreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
   };
 }
 
-function createUndeliveredPreview(summary: string, text: string): DeliveryPreview {
+function createUndeliverablePreview(summary: string, text: string): DeliveryPreview {
   return { summary, checks: [{ isMet: false, text }] };
 }
 
@@ -144,8 +144,8 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   const ownLastEntry = { index, term: findTerm(server, index) ?? 0 };
   const comparisonText =
     candidateLastEntry.term === ownLastEntry.term
-      ? `the same last term, and last index ${candidateLastEntry.index} against ${ownLastEntry.index}`
-      : `it ends in term ${candidateLastEntry.term} against term ${ownLastEntry.term}`;
+      ? `the last terms are equal, and its last index is ${candidateLastEntry.index} versus ${ownLastEntry.index}`
+      : `its last term is ${candidateLastEntry.term} versus ${ownLastEntry.term}`;
   const passText = `The candidate’s log is at least as up-to-date: ${comparisonText}`;
   const failText = `The candidate’s log is less up-to-date: ${comparisonText}`;
   if (
@@ -209,7 +209,7 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
     check(
       affectedEntry === conflict,
       conflictText,
-      `${ownEntryText} is no conflict and must stay`,
+      `${ownEntryText} does not conflict and must stay`,
       firstDeletedEntry !== undefined,
     );
     if (firstDeletedEntry !== undefined) return `replace its entries from index ${firstDeletedEntry.index} on`;
@@ -278,13 +278,13 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
   )
     return 'ignore the reply';
   const voters = listVoters(frame);
-  // The frame does not show how often a vote was counted.
+  // The frame lists each voter only once, so the tally is unknown if duplicates are counted.
   if (voters === undefined || isCountingDuplicates) return 'count the vote';
   const votes = [...server.votes, from];
   const voteCountText = `${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(createGrantedVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${voteCountText} are a majority`, `${voteCountText} are no majority`, hasWon))
+  if (!check(isMajority, `${voteCountText} are a majority`, `${voteCountText} are not a majority`, hasWon))
     return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
@@ -293,8 +293,8 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
 function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
-  // A rejection with only two fields (`term` and `success`) responds to an earlier term's request, and says nothing about the
-  // follower's log.
+  // A rejection that has only the fields `term` and `success` is the reply to a request from an earlier term. It says nothing
+  // about the follower's log.
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
   if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
@@ -316,7 +316,12 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
   const copiesText = `Index ${index} is known to be on ${copyCount} of ${voters.length} servers`;
   const isMajority = copyCount >= majority(voters.length);
   if (
-    !check(isMajority, `${copiesText}, a majority`, `${copiesText}, no majority`, replicatedIndex > server.commitIndex)
+    !check(
+      isMajority,
+      `${copiesText}, a majority`,
+      `${copiesText}, not a majority`,
+      replicatedIndex > server.commitIndex,
+    )
   )
     return updateText;
   const term = findTerm(server, index) ?? 0;

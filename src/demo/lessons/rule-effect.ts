@@ -1,6 +1,7 @@
 /**
- * Implements "Replay with the rule on". The moves that solved a level are repeated on servers that follow all rules. Comparing
- * the traces of both runs reveals the first step that the rule prevents, which is then explained in the terms of the Raft paper.
+ * Implements "Replay with the rule on". The commands with which the student solved a level are replayed on servers that follow
+ * all rules. Comparing the traces of both runs reveals the first step that the rule prevents, which is then explained in the
+ * terms of the Raft paper.
  */
 import { majority } from '../../raft/quorum.ts';
 import type { Executor } from '../../sim/script/executor.ts';
@@ -14,15 +15,20 @@ import type { Level } from './level.ts';
 /** Describes the first step that the rule prevented, and when that happened. */
 export interface RuleEffect {
   readonly atMs: number;
-  /** A sentence or two of lesson markup. It may contain keys and values that the student chose. */
+  /**
+   * One or two sentences, which may contain `code` and **bold** markup. They may quote keys and values that the student chose.
+   */
   readonly text: string;
 }
 
-/** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
+/**
+ * Two steps count as the same step if their times in the two runs differ by at most this much. Enabling a rule can shift the
+ * timing of later messages.
+ */
 const TIME_TOLERANCE_MS = 15;
 /**
- * This delay is shorter than the time between any two events. A move is replayed this much later than its original time, so that
- * it still comes after any event that happened at that exact time.
+ * This delay is shorter than the time between any two events. A command is replayed this much later than its original time, so
+ * that it still comes after any event that happened at that exact time.
  */
 const EPSILON_MS = 1e-6;
 
@@ -37,25 +43,25 @@ interface ServerStep {
 }
 
 /**
- * Repeats the student's moves with the rule on. The executor must contain the run that solved the level. The replay replaces that
- * run.
+ * Replays the student's commands with the rule enabled. The executor must contain the run that solved the level. The replay
+ * replaces that run.
  *
- * @returns undefined when the rule makes no difference to these moves
+ * @returns undefined if the rule prevents none of the steps of that run
  */
 export async function findRuleEffect(
   level: Level,
-  actions: readonly TimedCommand[],
+  commands: readonly TimedCommand[],
   executor: Executor,
 ): Promise<RuleEffect | undefined> {
   const { broken: _, ...levelWithRuleOn } = level;
   const { time } = executor;
   const violationAtMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
-  const steps = listSteps(time.trace()).filter(({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violationAtMs);
+  const steps = listSteps(time.trace()).filter(({ atMs }) => atMs >= (commands[0]?.atMs ?? 0) && atMs <= violationAtMs);
   await startLesson(levelWithRuleOn, executor);
-  for (const { atMs, text } of actions) {
+  for (const { atMs, text } of commands) {
     await runUntilTime(atMs, executor);
     const action = parseAction(text);
-    // With the rule on, a move may be impossible, for example because its message was never sent.
+    // With the rule enabled, a command may fail, for example because it delivers a message that was never sent.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
   }
   await runUntilTime((steps.at(-1)?.atMs ?? 0) + TIME_TOLERANCE_MS, executor);
@@ -81,8 +87,8 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
     )
       continue;
     const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
-    // Several frames may have the same timestamp as the step, because the student's next move, such as a crash, can follow at the
-    // same instant.
+    // Several frames may have the same timestamp as the step, because the student's next command, such as a crash, can follow at
+    // the same instant.
     const framesAtStep = pastFrames.filter(
       ({ atMs }, i) =>
         atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (pastFrames[i + 1]?.atMs ?? Infinity) > stepMs),
@@ -167,7 +173,7 @@ function explainVote(
     return `${reason}: it ends in term ${voterLastEntry.term}, and the candidate’s in term ${candidateLastEntry.term}.`;
   if (voterLastEntry.term < candidateLastEntry.term || voterLastEntry.index <= candidateLastEntry.index)
     return undefined;
-  return `${reason}: both end in term ${voterLastEntry.term}, but its own at index ${voterLastEntry.index} and the candidate’s at index ${candidateLastEntry.index}.`;
+  return `${reason}: both end in term ${voterLastEntry.term}, but its own last index is ${voterLastEntry.index} and the candidate’s is ${candidateLastEntry.index}.`;
 }
 
 function explainElection(candidate: ServerState, term: number, { servers }: Frame): string | undefined {

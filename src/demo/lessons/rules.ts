@@ -1,7 +1,10 @@
 /** The safety properties of Raft, and the rules that a level can switch off, in the words of the paper. */
 import type { SafetyProperty } from '../../sim/time-travel/trace.ts';
 
-/** A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` is lesson markup. */
+/**
+ * A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` may contain `code` and
+ * **bold** markup.
+ */
 export interface Rule {
   readonly name: string;
   readonly section: string;
@@ -89,7 +92,7 @@ joint-counts-the-union new-voters-decide-alone | joint consensus | §6
 counts-learners | non-voting members | §6
   A server that is still catching up receives entries, but does not count towards majorities.
 changes-members-too-soon | one change at a time | thesis §4.1
-  A leader begins a membership change only after the previous one is committed. A correction of 2015 also requires a committed entry of its own term.
+  A leader begins a membership change only after the previous one is committed. Since a bug fix in 2015, it must also have committed an entry of its own term.
 votes-despite-a-live-leader | leader stickiness | §6
   A server disregards RequestVote within the minimum election timeout of hearing from a current leader.
 installs-old-snapshots | only newer snapshots | §7
@@ -103,7 +106,7 @@ snapshot-without-sessions | serial numbers in snapshots | §8
 never-steps-down | check-quorum | thesis §6.2
   A leader steps down if an election timeout passes without a round of heartbeats to a majority.
 obeys-a-late-transfer leases-through-a-transfer | lease and transfer | thesis §6.4.1
-  A leadership transfer must not elect a new leader while the old one still answers reads by its lease.
+  A leadership transfer must not elect a new leader while the old one still serves reads under its lease.
 starts-the-lease-at-the-reply leases-for-two-timeouts ignores-clock-drift checks-the-lease-with-stale-time | lease expiry | thesis §6.4.1
   A lease ends one election timeout after its heartbeats were sent, less a margin for clock drift.
 ignores-the-lease-after-restart ignores-the-lease-in-a-later-term | no vote during a lease | thesis §6.4.1
@@ -111,7 +114,7 @@ ignores-the-lease-after-restart ignores-the-lease-in-a-later-term | no vote duri
 leads-with-a-stalled-disk steps-down-when-all-disks-are-full | disk step-down | not in the paper
   A leader that cannot write to its disk steps down, provided that the other servers can write.
 stops-when-out-of-descriptors | waiting for resources | not in the paper
-  A server that has run out of file descriptors waits for one instead of stopping.`;
+  A server that has run out of file descriptors waits until one is free instead of stopping.`;
 
 const RULES_BY_MUTANT: ReadonlyMap<string, Rule> = new Map(
   Array.from(RULE_TABLE.matchAll(/^(.+) \| (.+) \| (.+)\n +(.+)$/gm)).flatMap(

@@ -16,11 +16,11 @@ export interface ServerAtFrame {
   readonly server: ServerState;
 }
 
-type RoleChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
+type RoleOrStatusChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
 
 /** A change in the state of one server. The first frame is compared with an empty state, so its contents count as changes too. */
 export interface RunEvent extends ServerAtFrame {
-  readonly kind: RoleChange | 'appended' | 'removed' | 'committed' | 'applied';
+  readonly kind: RoleOrStatusChange | 'appended' | 'removed' | 'committed' | 'applied';
   readonly entry?: LogEntry;
 }
 
@@ -115,7 +115,7 @@ export function listEvents({ events }: History, kind: RunEvent['kind'], entry: L
   return events.filter((event) => event.kind === kind && isSameEntry(entry, event.entry));
 }
 
-/** Returns the election that a server won in its current term. */
+/** Returns the event in which a server was elected leader of its current term, if there is one. */
 export function findElection({ events }: History, { id, currentTerm }: ServerState): RunEvent | undefined {
   return events.find(
     ({ kind, server }) => kind === 'elected' && server.id === id && server.currentTerm === currentTerm,
@@ -155,7 +155,10 @@ export function pairWithRequest({ deliveries }: History, reply: Delivery): reado
   return request === undefined ? [reply] : [request, reply];
 }
 
-/** Returns the AppendEntries requests that the server received in the given frame or, if there are none, the heartbeats. */
+/**
+ * Returns the requests that probably caused a server's change in a frame. These are the AppendEntries requests that it received
+ * in that frame or, if there are none, the heartbeats.
+ */
 export function listTriggeringRequests(
   { deliveries }: History,
   { frameIndex, server }: ServerAtFrame,

@@ -1,8 +1,9 @@
 /**
- * Builds the steps of a story (see story.ts). Each `describe…` function that returns steps covers one action of one server. It
- * returns an empty list if the trace does not show that action.
+ * Builds the lettered steps of the space-time diagram (see diagram-content.ts). Each `describe…` function that returns steps
+ * covers one action of one server. It returns an empty list if the trace does not show that action.
  *
- * The text of a step has no subject, as in "crashes.". `addSubjects` adds the subject once the order of the steps is known.
+ * The text of a step has no grammatical subject, as in "crashes.". `addSubjects` prepends the subject, such as "n1", once the
+ * order of the steps is known.
  */
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
@@ -21,7 +22,7 @@ import {
   listReplies,
 } from './run-history.ts';
 
-/** One step of a story. The diagram marks it with a letter. */
+/** One action of one server. The diagram marks it with a letter. */
 export interface Step extends ServerAtFrame {
   /** The entry that the step is about. */
   readonly entry?: LogEntry | undefined;
@@ -29,11 +30,11 @@ export interface Step extends ServerAtFrame {
   readonly label: string;
   /** The character that marks the step in the diagram. The default is the letter of the step. */
   readonly symbol?: string;
-  /** The description of the step, in lesson markup. */
+  /** The description of the step, which may contain `code` and **bold** markup. */
   readonly text: string;
   readonly deliveries?: readonly Delivery[];
   /** Whether the trace shows that the server broke a rule of Raft in this step. */
-  readonly isFaulty?: boolean;
+  readonly breaksRule?: boolean;
 }
 
 /**
@@ -53,7 +54,7 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
  * Adds the subject to the text of each step. The steps must be in time order.
  *
  * The text also mentions the election of the step's server, but only if the election came after the previous step. Likewise, it
- * mentions a crash of that server only if the crash came before the next step. These limits keep the story in time order.
+ * mentions a crash of that server only if the crash came before the next step. These limits keep the text in time order.
  */
 export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
@@ -68,7 +69,8 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
     );
     const text = hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
     const election = findElection(history, server);
-    // Within the frame of its election, a server counts as the leader only for a step that appends or commits an entry.
+    // If the step is in the same frame as the election, the server is described as the leader only if the step concerns a log
+    // entry.
     const isElected =
       election !== undefined &&
       (election.frameIndex < frameIndex || (election.frameIndex === frameIndex && step.entry !== undefined));
@@ -108,7 +110,7 @@ function listVotes(history: History, election: ServerAtFrame): readonly Delivery
 }
 
 /** Returns the index and term of the last entry, which may be in the snapshot. */
-function findLastPosition(server: ServerState | undefined): Omit<LogEntry, 'command'> {
+function findLastIndexAndTerm(server: ServerState | undefined): Omit<LogEntry, 'command'> {
   const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
   return server?.log.at(-1) ?? { index, term };
 }
@@ -119,16 +121,16 @@ export function describeElection(history: History, leader: ServerState): readonl
   if (election === undefined) return [];
   const winText = `wins term ${leader.currentTerm}`;
   const step = { ...election, label: `n${leader.id} ${winText}`, deliveries: listVotes(history, election) };
-  const leaderLastEntry = findLastPosition(findServer(history.trace, election.frameIndex - 1, leader.id));
+  const leaderLastEntry = findLastIndexAndTerm(findServer(history.trace, election.frameIndex - 1, leader.id));
   const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentFrame }) => ({
     id: from,
-    ...findLastPosition(findServer(history.trace, sentFrame, from)),
+    ...findLastIndexAndTerm(findServer(history.trace, sentFrame, from)),
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
   const votesText = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
   const minorityText = describeMinority(history, ids.length + 1);
-  if (minorityText !== undefined) return [{ ...step, text: `${votesText}: ${minorityText}.`, isFaulty: true }];
+  if (minorityText !== undefined) return [{ ...step, text: `${votesText}: ${minorityText}.`, breaksRule: true }];
   // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
   const moreUpToDateVoter = voters.find(
     ({ term, index }) => (term - leaderLastEntry.term || index - leaderLastEntry.index) > 0,
@@ -138,7 +140,7 @@ export function describeElection(history: History, leader: ServerState): readonl
       {
         ...step,
         text: `${votesText}, although the log of n${moreUpToDateVoter.id} is more up-to-date.`,
-        isFaulty: true,
+        breaksRule: true,
       },
     ];
   const laterTermText = `${winText}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
@@ -151,7 +153,7 @@ export function describeElection(history: History, leader: ServerState): readonl
 }
 
 /** Describes the latest election if nobody has won it, as after a split vote. */
-export function describeOpenElection({ trace, events, deliveries }: History): readonly Step[] {
+export function describeUndecidedElection({ trace, events, deliveries }: History): readonly Step[] {
   const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
   if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
   const [firstCandidacy, ...otherCandidacies] = events.filter(
@@ -166,7 +168,7 @@ export function describeOpenElection({ trace, events, deliveries }: History): re
 }
 
 /** Describes which server first appended an entry, and to which servers it replicated the entry. */
-export function describeOrigin(history: History, entry: LogEntry): readonly Step[] {
+export function describeFirstAppend(history: History, entry: LogEntry): readonly Step[] {
   const [origin, ...laterAppends] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
   const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
@@ -202,7 +204,8 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
     .flatMap((reply) => pairWithRequest(history, reply));
-  // `describeOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
+  // `describeFirstAppend` mentions only the replicas that were created in the entry's own term, so this step mentions the later
+  // ones.
   const laterRecipientIds = listEvents(history, 'appended', entry)
     .filter((copy) => copy.frameIndex <= commit.frameIndex && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
@@ -212,7 +215,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const replicasText = minorityText === undefined ? `${followers.length + 1} replicas` : `replicas on ${minorityText}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
   const text = `${copyText}counts ${replicasText} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
-  return [{ ...step, text, deliveries, isFaulty: minorityText !== undefined || isOldTerm }];
+  return [{ ...step, text, deliveries, breaksRule: minorityText !== undefined || isOldTerm }];
 }
 
 /** Describes how servers lost an entry without receiving another entry in its place. */
@@ -228,7 +231,7 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
     const ids = otherLosses.filter(isLostInCrash).map(({ server }) => server.id);
     const othersText = ids.length > 0 ? ` The same happens to ${formatServers(ids)}.` : '';
     const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${othersText}`;
-    return [{ ...loss, label: `loses ${entry.command}`, text, isFaulty: true }];
+    return [{ ...loss, label: `loses ${entry.command}`, text, breaksRule: true }];
   }
   const step = {
     ...loss,
@@ -239,9 +242,9 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
   if (cause === undefined) return [{ ...step, text: `**deletes** ${command}.` }];
   const before = findServer(history.trace, loss.frameIndex - 1, loss.server.id);
   const isDelayed = cause.sentFrame < (listEvents(history, 'appended', entry)[0]?.frameIndex ?? 0);
-  const isFaulty = cause.message.entries.every((each) => hasEntry(before, each));
-  const text = `receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from} and **deletes** ${command}${isFaulty ? ', although no entry conflicts' : ''}.`;
-  return [{ ...step, text, isFaulty }];
+  const breaksRule = cause.message.entries.every((each) => hasEntry(before, each));
+  const text = `receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from} and **deletes** ${command}${breaksRule ? ', although no entry conflicts' : ''}.`;
+  return [{ ...step, text, breaksRule }];
 }
 
 /** Creates a step for a server at any frame, even one in which the server's state did not change. */
@@ -270,7 +273,7 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
   if (first === undefined || second === undefined) return [];
   const { from, to, term } = second.message;
   const createFaultyStep = (frameIndex: number, id: number, label: string, text: string): readonly Step[] =>
-    createStepAt(history, frameIndex, id, { label, text, isFaulty: true });
+    createStepAt(history, frameIndex, id, { label, text, breaksRule: true });
   if (first.message.to === to)
     return createFaultyStep(
       second.receivedFrame,

@@ -1,6 +1,6 @@
 /**
- * Builds a story, which explains a run in at most four steps. Only the trace is read, so the run may come from any implementation
- * of Raft.
+ * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so the run
+ * may come from any implementation of Raft.
  */
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
@@ -27,24 +27,24 @@ import {
   describeDoubleVote,
   describeElection,
   describeLoss,
-  describeOpenElection,
-  describeOrigin,
+  describeUndecidedElection,
+  describeFirstAppend,
   describeSnapshot,
 } from './story-steps.ts';
 
-/** The letters of the steps, which also limit their number. */
+/** The letters that label the steps. The diagram shows at most one step per letter. */
 export const STEP_LETTERS = 'abcd';
 
 /** The content of the space-time diagram and of the text beside it. */
-export interface Story {
+export interface DiagramContent {
   readonly title: string;
   /** The steps in time order. If a property is violated, the last step is the one that violates it. */
   readonly steps: readonly Step[];
-  /** The history of the run up to the end of the story. */
+  /** The history of the run up to the end of the diagram. */
   readonly history: History;
-  /** The index of the first frame that is relevant to the story. */
+  /** The index of the first frame that is relevant to the steps. */
   readonly startFrame: number;
-  /** The messages and the entries that are relevant to the story. */
+  /** The messages and the entries that are relevant to the steps. */
   readonly deliveries: readonly Delivery[];
   readonly entries: readonly LogEntry[];
   /** The log indexes that show the violation. */
@@ -55,14 +55,15 @@ export interface Story {
   readonly disabledRule?: Rule | undefined;
 }
 
-/** The part of a story that depends on which property was violated. */
+/** The part of the diagram's content that depends on which property was violated. */
 interface Analysis {
   readonly title: string;
-  /** The entries that show the violation. For each of them, `buildStory` adds a step that shows where the entry was created. */
-  readonly entries: readonly LogEntry[];
   /**
-   * The steps apart from those for `entries`, the least important first. The first steps are dropped if the story is too long.
+   * The entries that show the violation. For each of them, `buildDiagramContent` adds a step that shows where it was first
+   * appended.
    */
+  readonly entries: readonly LogEntry[];
+  /** The other steps, ordered from least to most important. If there are too many steps, the least important are dropped. */
   readonly steps: readonly Step[];
   /** The sentence that is appended to the text of the violating step. */
   readonly conclusion: string;
@@ -77,12 +78,17 @@ interface Analysis {
 type Analyzer = (history: History, servers: readonly ServerState[], violation: Violation) => Analysis | undefined;
 
 /**
- * Builds the story of how a run came to violate a property. Without a violation, the story describes the latest events.
+ * Builds the content of a diagram that shows how a run came to violate a property. Without a violation, the diagram shows the
+ * latest events.
  *
  * @param mutantName the name of the mutant that ran, such as `any-log-wins`
  */
-export function buildStory(trace: Trace, violation: Violation | undefined, mutantName?: string): Story {
-  if (violation === undefined) return buildRecentStory(readHistory(trace));
+export function buildDiagramContent(
+  trace: Trace,
+  violation: Violation | undefined,
+  mutantName?: string,
+): DiagramContent {
+  if (violation === undefined) return summarizeRecentEvents(readHistory(trace));
   const { frameIndex, property, entry, text } = violation;
   const history = readHistory(trace.slice(0, frameIndex + 1));
   const servers = violation.servers.flatMap((id) => findServer(trace, frameIndex, id) ?? []);
@@ -91,10 +97,10 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
   const violatingStep = analysis?.steps.findLast((step) => step.frameIndex === frameIndex);
   let steps: readonly Step[] = servers.slice(0, 1).map((server) => ({ frameIndex, server, label: 'violation', text }));
   if (analysis !== undefined && violatingStep !== undefined) {
-    // The origin of an entry is left out if the analysis already has a step with the same label.
-    const origins = entries.flatMap((each) => describeOrigin(history, each));
+    // The step in which an entry was first appended is omitted if the analysis already has a step with the same label.
+    const firstAppendSteps = entries.flatMap((each) => describeFirstAppend(history, each));
     const earlierSteps = [
-      ...origins.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
+      ...firstAppendSteps.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
       ...analysis.steps,
     ]
       .filter((step) => step !== violatingStep)
@@ -107,14 +113,19 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
     steps = addSubjects(history, [...earlierSteps.toSorted((a, b) => a.frameIndex - b.frameIndex), finalStep]);
   }
   return {
-    ...createStory(analysis?.title ?? `${property} is violated`, history, steps, entries),
+    ...createDiagramContent(analysis?.title ?? `${property} is violated`, history, steps, entries),
     conflictIndexes: entries.map(({ index }) => index),
     property: describeProperty(property),
     disabledRule: mutantName === undefined ? undefined : describeRule(mutantName),
   };
 }
 
-function createStory(title: string, history: History, steps: readonly Step[], entries: readonly LogEntry[]): Story {
+function createDiagramContent(
+  title: string,
+  history: History,
+  steps: readonly Step[],
+  entries: readonly LogEntry[],
+): DiagramContent {
   const stepDeliveries = steps.flatMap((step) => step.deliveries ?? []);
   const startFrame = Math.min(steps[0]?.frameIndex ?? 0, ...stepDeliveries.map(({ sentFrame }) => sentFrame));
   // The diagram shows every replica of these entries, so it also shows the message that delivered each replica.
@@ -133,23 +144,23 @@ function createStory(title: string, history: History, steps: readonly Step[], en
   };
 }
 
-/** Builds a story from the latest elections, crashes, new entries and snapshots. */
-function buildRecentStory(history: History): Story {
+/** Builds the content of a diagram that shows the latest elections, crashes, new entries and snapshots. */
+function summarizeRecentEvents(history: History): DiagramContent {
   const recentEvents = history.events
     .filter(({ kind, server, entry }) =>
       kind === 'appended' ? isLeading(server) && entry?.command !== 'no-op' : kind === 'elected' || kind === 'crashed',
     )
     .slice(-2 * STEP_LETTERS.length);
   const steps = recentEvents.flatMap(({ kind, frameIndex, server, entry }) => {
-    if (entry !== undefined) return [...describeOrigin(history, entry), ...describeCommit(history, entry)];
+    if (entry !== undefined) return [...describeFirstAppend(history, entry), ...describeCommit(history, entry)];
     if (kind === 'elected') return describeElection(history, server);
     return [{ frameIndex, server, label: `n${server.id} crashes`, text: 'crashes.' }];
   });
-  const shownSteps = [...steps, ...describeOpenElection(history), ...describeSnapshot(history)]
+  const shownSteps = [...steps, ...describeUndecidedElection(history), ...describeSnapshot(history)]
     .toSorted((a, b) => a.frameIndex - b.frameIndex)
     .slice(-STEP_LETTERS.length);
   const entries = recentEvents.flatMap(({ entry }) => entry ?? []);
-  return createStory('The run so far', history, addSubjects(history, shownSteps), entries);
+  return createDiagramContent('The run so far', history, addSubjects(history, shownSteps), entries);
 }
 
 const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
@@ -190,13 +201,13 @@ const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex })
   const otherEntry = ownEntry && findEntry(other, ownEntry.index);
   if (sharedEntry === undefined || ownEntry === undefined || otherEntry === undefined) return undefined;
   const deliveries = listTriggeringRequests(history, { frameIndex, server });
-  const isFaulty = deliveries.length > 0;
-  const cause = isFaulty ? `accepts an AppendEntries from n${deliveries[0]?.message.from}. It ` : '';
+  const breaksRule = deliveries.length > 0;
+  const cause = breaksRule ? `accepts an AppendEntries from n${deliveries[0]?.message.from}. It ` : '';
   const text = `${cause}now has an entry of term ${sharedEntry.term} at index ${sharedEntry.index}, like n${other.id}.`;
   return {
     title: 'Two logs differ before a shared entry',
     entries: [ownEntry, otherEntry],
-    steps: [{ frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty }],
+    steps: [{ frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, breaksRule }],
     conclusion: `**But their logs differ at index ${ownEntry.index}:** ${formatInlineCode(ownEntry.command)} and ${formatInlineCode(otherEntry.command)}.`,
   };
 };
@@ -266,10 +277,10 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
     const applyEvent = listEvents(history, 'applied', first).find(
       ({ server }) => server.id === lastOperation.server.id,
     );
-    const repeatedSteps = describeOrigin(history, second).map((step) => ({
+    const repeatedSteps = describeFirstAppend(history, second).map((step) => ({
       ...step,
       text: `${step.text} It is the same request again.`,
-      isFaulty: true,
+      breaksRule: true,
     }));
     return {
       title: 'A command was applied twice',
@@ -308,12 +319,12 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
   const isBehind = hasEntry(server, entry) && server.commitIndex < entry.index;
   const isCompacted = entry.index <= (server.snapshot?.lastIncludedIndex ?? 0);
   const isLost = isLeading(server) && !isDeposed && !hasEntry(server, entry) && !isCompacted;
-  const isFaulty = isDeposed || isBehind;
+  const breaksRule = isDeposed || isBehind;
   const reason = isBehind
     ? `has ${command} at index ${entry.index}, but its \`commitIndex\` is still ${server.commitIndex}. It `
     : '';
   const heartbeats = listReplies(history, 'heartbeat', read)
-    .filter(({ receivedFrame }) => isFaulty && receivedFrame > read.sentFrame)
+    .filter(({ receivedFrame }) => breaksRule && receivedFrame > read.sentFrame)
     .slice(-server.progress.length - 1)
     .flatMap((reply) => pairWithRequest(history, reply));
   const acknowledgements = describeCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);
@@ -328,9 +339,9 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
         text: `**acknowledges** the write ${command} to its client.`,
         deliveries: acknowledgements,
       },
-      { ...read, text: `${reason}${read.text}`, deliveries: heartbeats, isFaulty },
+      { ...read, text: `${reason}${read.text}`, deliveries: heartbeats, breaksRule },
     ],
-    conclusion: '**That misses the acknowledged write.**',
+    conclusion: '**The read misses the acknowledged write.**',
   };
 }
 

@@ -1,5 +1,5 @@
 /**
- * Defines the opening page and the guided tour. A test plays each page, and checks the page's texts against the servers' state.
+ * Defines the landing page and the guided tour. A test plays each page, and checks the page's texts against the servers' state.
  */
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
@@ -36,10 +36,10 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'RequestVote',
     prelude: ['run until candidate'],
     text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
-    question: createQuestion('How many votes does n1 need, with its own?', 'Two', 'Three (right)', 'All five'),
+    question: createQuestion('How many votes does n1 need, including its own?', 'Two', 'Three (right)', 'All five'),
     goals: ['leader n1'],
     explanation:
-      'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
+      'Three of five are a **majority**: more than half of all servers, whether or not they are running. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
     solution: ['run until leader n1'],
   },
   {
@@ -137,7 +137,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     question: createQuestion('Will n5 win this election?', 'Yes, it asks first', 'No (right)'),
     goals: ['leader n2'],
     explanation:
-      'n2 and n3 refused, because their logs are more **up-to-date**: compare the terms of the last entries, and if equal, the lengths.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
+      'n2 and n3 refused, because their logs are more **up-to-date**: a later last term wins, and on a tie, the longer log.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
     solution: ['timeout n5', 'run until leader n2'],
   },
   {
@@ -155,7 +155,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     ...CLUSTER,
     title: 'Overwriting an entry',
     prelude: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
-    text: 'The same again, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
+    text: 'This is the same run, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
     question: createQuestion(
       'What becomes of `y=2`?',
       'All servers get it',
@@ -171,7 +171,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     ...CLUSTER,
     title: 'The safety properties',
     prelude: X_AND_Y_ARE_APPLIED,
-    text: 'With a few more rules, Raft guarantees the five **safety properties** of Figure 3. The last is the purpose of the others: no two servers ever apply different entries at the same index.\n\nThis page checks all five after every step. In the levels you put them to the test, and see what fails when a rule is switched off.',
+    text: 'With a few more rules, Raft guarantees the five **safety properties** of Figure 3. The first four ensure the fifth: no two servers ever apply different entries at the same index.\n\nThis page checks all five after every step. In the levels you put them to the test, and see what fails when a rule is switched off.',
   },
 ];
 
@@ -179,12 +179,12 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
 export const TOUR: readonly LessonSetup[] = PAGES.map((page, i) => ({ name: `tour-${i + 1}`, ...page }));
 
 /** The first thing that a visitor sees is this running cluster, with an invitation to crash its leader. */
-export const OPENING: LessonSetup = {
+export const LANDING_PAGE: LessonSetup = {
   ...CLUSTER,
   name: 'opening',
   title: 'Five servers, one log',
   timeoutOrder: [3, 2],
-  // A change of leader gives the logs entries of two terms.
+  // The prelude changes the leader, so that the logs contain entries from two terms.
   prelude: [
     'run until leader n3',
     'set x 3 via n3',

@@ -1,8 +1,8 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
-import type { NodeSummary, Snapshot } from './snapshot.ts';
+import type { NodeSummary, DashboardState } from './snapshot.ts';
 
-/** The input of an action, which consists of the snapshot of the screen and the selected node. */
-export type ActionContext = Snapshot & { readonly node: NodeSummary };
+/** The input of an action: the data that the screen currently shows, and the selected node. */
+export type ActionContext = DashboardState & { readonly node: NodeSummary };
 
 export interface KeyAction {
   readonly key: string;
@@ -16,7 +16,7 @@ export interface KeyAction {
  */
 export const LOAD_RATES = [2, 20, 0] as const;
 
-/** The actions whose keys are always listed on the screen. */
+/** The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node. */
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
@@ -44,8 +44,8 @@ export const TIME_KEYS: readonly KeyAction[] = [
   defineAction(',', 'rewind', 'go back one event', 'back'),
   defineAction('[', 'slower', 'slow time down', 'slower'),
   defineAction(']', 'faster', 'speed time up', 'faster'),
-  defineAction('u', 'undo', 'take back the last action', 'undo'),
-  defineAction('y', 'share', 'keep this run for a replay', 'share'),
+  defineAction('u', 'undo', 'undo the last action', 'undo'),
+  defineAction('y', 'share', 'save this run for a replay', 'share'),
 ];
 
 export const MENU: readonly KeyAction[] = [
@@ -75,7 +75,10 @@ function createLinkFault(fault: string, amount: string): KeyAction['toCommands']
     nodes.filter(({ id }) => id !== node.id).map(({ id }) => `${fault} n${node.id}>n${id} ${amount}`);
 }
 
-/** Separates the largest minority that contains the selected node from the rest. */
+/**
+ * Returns the command that partitions the cluster into a majority and the largest possible minority. The selected node is in the
+ * minority.
+ */
 function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
   const others = nodes.filter(({ id }) => id !== node.id);
   if (others.length === 0) return [];

@@ -1,15 +1,15 @@
 /**
- * The dashboard has three parts. A session acts on the cluster (session.ts), a snapshot holds what the screen shows as plain data
- * (snapshot.ts), and Ink components draw that snapshot (components/).
+ * The dashboard has three parts. session.ts runs commands on the cluster, snapshot.ts collects the plain data that the screen
+ * shows, and the Ink components in components/ draw that data.
  */
 import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { LOAD_RATES } from './actions.ts';
-import { countKeyRows, Screen } from './components/screen.tsx';
+import { countKeyspaceRows, Screen } from './components/screen.tsx';
 import { splitKeys } from './keys.ts';
 import type { Size } from './layout.ts';
-import { Session } from './session.ts';
+import { DashboardSession } from './session.ts';
 
 const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';
@@ -33,7 +33,7 @@ export interface DashboardOptions {
  */
 export async function runDashboard(options: DashboardOptions): Promise<{ exitMessage: string }> {
   const { cluster, stopped, isReplay = false } = options;
-  const session = new Session(cluster, () => app.unmount());
+  const session = new DashboardSession(cluster, () => app.unmount());
   if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
   const app = render(<Dashboard session={session} />, {
     exitOnCtrlC: false,
@@ -52,13 +52,13 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
   }
 }
 
-function Dashboard({ session }: { readonly session: Session }): ReactNode {
-  const snapshot = useSyncExternalStore(session.subscribe, session.getSnapshot);
+function Dashboard({ session }: { readonly session: DashboardSession }): ReactNode {
+  const dashboard = useSyncExternalStore(session.subscribe, session.getState);
   const terminal = useTerminalSize();
-  const keyRowCount = countKeyRows({ snapshot, terminal });
-  useEffect(() => session.setKeyRowCount(keyRowCount), [session, keyRowCount]);
+  const keyRowCount = countKeyspaceRows({ dashboard, terminal });
+  useEffect(() => session.setKeyspaceRowCount(keyRowCount), [session, keyRowCount]);
   useInput((input, key) => session.handleKeys(splitKeys(input, key)));
-  return <Screen snapshot={snapshot} terminal={terminal} />;
+  return <Screen dashboard={dashboard} terminal={terminal} />;
 }
 
 function useTerminalSize(): Size {

@@ -26,7 +26,7 @@ const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
  * Describes an event in one line. The text omits its subject, which is the node `event.node` (0 means no node).
  * Texts may quote paths, commands and error messages, so the caller must sanitize them.
  *
- * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repetition
+ * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repeated event
  * @example
  * describeEvent(event); // { text: 'wins term 2: votes of n2 n5 n3', tone: 'good' }
  */
@@ -57,7 +57,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'snapshotInstalled':
       return createPlainText(`installs a snapshot up to index ${detail.index}`);
     case 'recover':
-      if (detail.hasLostData) return createWarningText(`recovered term ${detail.term}, lost damaged data`);
+      if (detail.hasLostData) return createWarningText(`recovered term ${detail.term}, discarded corrupt data`);
       if (detail.term === 0 && detail.lastIndex === 0) return undefined;
       return createPlainText(`recovered term ${detail.term}, log up to ${detail.lastIndex}`);
     case 'storageFailed':
@@ -67,7 +67,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'down':
       return detail.isRequested ? undefined : createBadText(`is down: ${detail.reason}`);
     case 'restart':
-      return createActionText(detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`);
+      return createUserActionText(detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`);
     case 'crash':
     case 'freeze':
     case 'thaw':
@@ -88,7 +88,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'undo':
     case 'fork':
     case 'begin':
-      return createActionText(text);
+      return createUserActionText(text);
     case 'notice':
       return level <= 1 ? createPlainText(text) : undefined;
     case 'term':
@@ -128,7 +128,7 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
     case 'slowDisk':
       return createWarningText('steps down: cannot write in time');
     case 'refused':
-      return createBadText('steps down: its peers refuse it');
+      return createBadText('steps down: rejected by its peers');
     default:
       return unreachable(cause);
   }
@@ -153,5 +153,5 @@ function formatNodes(ids: readonly number[]): string {
 const createGoodText = (text: string): EventText => ({ text, tone: 'good' });
 const createWarningText = (text: string): EventText => ({ text, tone: 'warning' });
 const createBadText = (text: string): EventText => ({ text, tone: 'bad' });
-const createActionText = (text: string): EventText => ({ text, tone: 'action' });
+const createUserActionText = (text: string): EventText => ({ text, tone: 'action' });
 const createPlainText = (text: string): EventText => ({ text, tone: 'plain' });

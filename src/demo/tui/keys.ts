@@ -1,17 +1,17 @@
 /**
- * Handles the keyboard with pure functions, which map the state of the controls and a key to the next state and the commands to
- * run.
+ * Handles the keyboard with pure functions. Each takes a key and the current UI state, and returns the changes to that state and
+ * the commands to run.
  */
 import type { Key as InkKey } from 'ink';
 import { at } from '../../lib/assert.ts';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, TIME_KEYS } from './actions.ts';
-import type { Controls, Snapshot } from './snapshot.ts';
+import type { UiState, DashboardState } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
-export interface KeyResult extends Partial<Controls> {
+export interface KeyResult extends Partial<UiState> {
   readonly commands?: readonly string[];
   readonly tourAction?: 'open' | 'turnPage' | 'leave';
   readonly shouldQuit?: true;
@@ -30,7 +30,7 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Turns one call of Ink's `useInput` into keys, each a character or a name. Ink reports fast typing and pasted text in one piece.
+ * Splits the input from Ink's `useInput` into characters and key names. Ink reports fast typing and pasted text in one call.
  *
  * @example splitKeys('2c\r', key) // ['2', 'c', 'return']
  */
@@ -48,20 +48,20 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
 }
 
 /** Returns the effect of a key press. `key` is one of the strings that {@link splitKeys} returns. */
-export function handleKey(key: string, snapshot: Snapshot): KeyResult {
-  const { controls, nodes, selectedNodeId } = snapshot;
+export function handleKey(key: string, snapshot: DashboardState): KeyResult {
+  const { uiState, nodes, selectedNodeId } = snapshot;
   const context = { ...snapshot, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
   if (key === 'ctrl+c') return { shouldQuit: true };
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
-  if (controls.input !== undefined) return editInput(key, controls.input);
-  const item = controls.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
+  if (uiState.input !== undefined) return editInput(key, uiState.input);
+  const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
 }
 
 /** Returns the effect of a key on the line that is being typed. */
-export function editInput(key: string, { kind, text }: NonNullable<Controls['input']>): KeyResult {
+export function editInput(key: string, { kind, text }: NonNullable<UiState['input']>): KeyResult {
   const setText = (newText: string): KeyResult => ({
     input: { kind, text: newText },
     ...(kind === 'filter' ? { filter: newText, scrollOffset: 0 } : {}),
@@ -108,9 +108,9 @@ function startAction({ toCommands }: KeyAction, context: ActionContext): KeyResu
 }
 
 function handleNavigationKey(key: string, context: ActionContext): KeyResult | undefined {
-  const { node, nodes, keyspace, controls, tour } = context;
-  const togglePage = (page: Controls['page']): KeyResult => ({
-    page: controls.page === page ? undefined : page,
+  const { node, nodes, keyspace, uiState, tour } = context;
+  const togglePage = (page: UiState['page']): KeyResult => ({
+    page: uiState.page === page ? undefined : page,
   });
   const moveSelection = (step: number): KeyResult => ({
     chosenNodeId: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
@@ -130,9 +130,9 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case 'l':
       return { chosenNodeId: undefined };
     case 'pageDown':
-      return scrollTo(controls.scrollOffset + pageSize);
+      return scrollTo(uiState.scrollOffset + pageSize);
     case 'pageUp':
-      return scrollTo(controls.scrollOffset - pageSize);
+      return scrollTo(uiState.scrollOffset - pageSize);
     case 'home':
       return scrollTo(0);
     case 'end':
@@ -141,7 +141,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       return togglePage('details');
     case 't':
       return {
-        tourAction: tour !== undefined && controls.page === undefined ? 'turnPage' : 'open',
+        tourAction: tour !== undefined && uiState.page === undefined ? 'turnPage' : 'open',
         page: undefined,
       };
     case 'm':
@@ -149,11 +149,11 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case '?':
       return togglePage('help');
     case 'escape':
-      return controls.page === undefined ? { filter: '', scrollOffset: 0, tourAction: 'leave' } : { page: undefined };
+      return uiState.page === undefined ? { filter: '', scrollOffset: 0, tourAction: 'leave' } : { page: undefined };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':
-      return { input: { kind: 'filter', text: controls.filter }, page: undefined };
+      return { input: { kind: 'filter', text: uiState.filter }, page: undefined };
     case 'q':
       return { shouldQuit: true };
     default:

@@ -1,8 +1,8 @@
 /**
  * Reads a window of the sorted keyspace, with the value that each replica has.
  *
- * Each replica is read at the revision that the view shows for it, so the window matches the view, in the present or the past. A
- * replica that cannot respond, because it is frozen or down, is read from the history of another one. That is correct because all
+ * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A
+ * replica that cannot respond, because it is frozen or down, is read from another replica at that revision. That is correct because all
  * replicas have the same state at the same revision (State Machine Safety, Raft §5.4.3).
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
@@ -12,14 +12,14 @@ import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { findNode } from './queries.ts';
 import { makePrintable } from './text.ts';
 
-/** A listing ends after this many bytes of keys, which is about 300,000 short keys. */
+/** The listing of all keys is truncated at this many bytes, which is about 300,000 short keys. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 32;
 /**
- * A listing that needed several pages is cached for this many times as long as it took to read. Listing keys therefore uses at
- * most 5 % of a CPU core.
+ * A listing that needed several pages is cached for its read time multiplied by this factor. Listing keys therefore uses at most
+ * 5 % of a CPU core.
  */
-const LISTING_REUSE_FACTOR = 20;
+const LISTING_CACHE_TIME_FACTOR = 20;
 const KEY_BYTES_SHOWN_MAX = 256;
 
 export interface KeyspaceWindow {
@@ -68,9 +68,9 @@ export class KeyspaceWindowReader {
   current: KeyspaceView = { rows: [], unreadableNodeIds: [], offset: 0, matchCount: 0, isTruncated: false };
   readonly #cluster: ShownCluster;
   /** Identifies the window and the replica states that `current` shows. It is empty if the window must be read again. */
-  #signature = '';
+  #cacheKey = '';
   /** The sorted keys that match a filter. */
-  #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, reuseUntilMs: 0 };
+  #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, cachedUntilMs: 0 };
   #isReading = false;
 
   constructor(cluster: ShownCluster) {
@@ -88,9 +88,9 @@ export class KeyspaceWindowReader {
       revision: node.status?.revision ?? 0,
       isKeepingUp: isKeepingUp(node, view),
     }));
-    const signature = JSON.stringify([window, replicas, view.term, view.runningCount]);
-    if (this.#isReading || signature === this.#signature) return;
-    this.#signature = signature;
+    const cacheKey = JSON.stringify([window, replicas, view.term, view.runningCount]);
+    if (this.#isReading || cacheKey === this.#cacheKey) return;
+    this.#cacheKey = cacheKey;
     this.#isReading = true;
     await this.#readWindow(replicas, window).finally(() => (this.#isReading = false));
   }
@@ -137,8 +137,8 @@ export class KeyspaceWindowReader {
    */
   async #updateListing(replicas: readonly Replica[], filter: string): Promise<void> {
     const startedMs = performance.now();
-    if (filter === this.#listing.filter && startedMs < this.#listing.reuseUntilMs) {
-      this.#signature = '';
+    if (filter === this.#listing.filter && startedMs < this.#listing.cachedUntilMs) {
+      this.#cacheKey = '';
       return;
     }
     const keys = new Set<string>();
@@ -159,16 +159,16 @@ export class KeyspaceWindowReader {
       }
     }
     if (listedRevision === 0) return;
-    const reuseUntilMs = hasMorePages ? startedMs + LISTING_REUSE_FACTOR * (performance.now() - startedMs) : 0;
+    const cachedUntilMs = hasMorePages ? startedMs + LISTING_CACHE_TIME_FACTOR * (performance.now() - startedMs) : 0;
     this.#listing = {
       filter,
       keys: [...keys].toSorted(),
       isTruncated: bytes >= LISTING_BYTES_MAX,
-      reuseUntilMs,
+      cachedUntilMs,
     };
   }
 
-  /** Reads the state of a replica from that replica, or else from the history of another one. */
+  /** Reads the state of a replica at its revision. If the replica cannot respond, another replica is read at that revision. */
   async #readReplica(
     { id, revision }: Replica,
     query: Omit<KeyspaceQuery, 'revision'>,
@@ -181,7 +181,7 @@ export class KeyspaceWindowReader {
         if (page !== undefined) return page;
       } catch {
         // The node has crashed or stalled during the call, so the next update tries again.
-        this.#signature = '';
+        this.#cacheKey = '';
       }
     }
     return undefined;

@@ -5,8 +5,8 @@ import type { NodeSummary } from './snapshot.ts';
 export type LogColumn = number | 'gap';
 
 /**
- * Returns `count` columns that end with the newest entries. If a node's commitIndex or the last change of term is too old to be
- * among those entries, the first columns show the indexes around it instead.
+ * Returns `count` columns that end with the newest entries. If a node's commitIndex or the start of the latest term is older than
+ * those entries, the first columns show the indexes around that older position instead.
  */
 export function chooseColumns(nodes: readonly NodeSummary[], count: number): readonly LogColumn[] {
   const end = Math.max(count, ...nodes.map(({ lastIndex }) => lastIndex));
@@ -17,7 +17,7 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   const focusCount = Math.max(2, Math.floor(count * 0.35));
   const lowestCommitIndex = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
   const termStartIndex = Math.max(...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)));
-  // The first columns show the change of term only if every node's commitIndex then remains visible.
+  // The first columns show the start of the latest term only if every node's commitIndex then remains visible.
   const focusIndex =
     termStartIndex > 1 && lowestCommitIndex > start + focusCount ? termStartIndex - 1 : lowestCommitIndex;
   if (focusIndex >= start) return ['gap', ...newestIndexes.slice(1)];

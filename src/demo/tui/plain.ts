@@ -6,7 +6,7 @@ import { sanitize } from '../../lib/text.ts';
 
 /** At most this many lines are queued for a slow reader. Further lines are dropped and counted. */
 const QUEUED_LINES_MAX = 1000;
-/** These events follow from an action of the user, but are not actions themselves. */
+/** These events have level 0, like the user's actions, but they are only consequences of an action. */
 const INDIRECT_EVENT_KINDS: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);
 
 /** The destination of lines, such as `process.stdout`. */
@@ -20,7 +20,7 @@ export interface PlainOptions {
   /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly out: LineOutput;
-  /** Events above this level are left out. The default is 1 for text and 3 for JSON. */
+  /** The verbosity. Events with a higher level are left out. The default is 1 for text and 3 for JSON. */
   readonly level?: EventLevel;
 }
 
@@ -28,7 +28,7 @@ export interface PlainOptions {
  * Writes a line for every event from now on.
  * @returns a function that stops the output
  */
-export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainOptions): () => void {
+export function startPrintingEvents(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
   const level = options.level ?? (json ? 3 : 1);
   const queuedLines: string[] = [];

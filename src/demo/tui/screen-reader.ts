@@ -21,10 +21,11 @@ const VERDICT_TEXTS = {
 export interface ScreenReaderOptions {
   /** A real or a simulated cluster. The caller stops it. */
   readonly cluster: ShownCluster;
-  /** The typed lines, as bytes. */
+  /** The user's input, as a stream of bytes. */
   readonly input: Readable;
   /** Prints one line. It must sanitize the text, which may quote what clients have written. */
   readonly printLine: (text: string) => void;
+  /** Resolves when the demo must end. */
   readonly stopped: Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** Connects the dashboard to a cluster: it turns keys into commands, executes them, and publishes snapshots. */
+/** Connects the dashboard to a cluster. It turns key presses into commands, executes them, and publishes the state to draw. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
@@ -8,17 +8,17 @@ import { handleKey } from './keys.ts';
 import { KeyspaceWindowReader } from './keyspace.ts';
 import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
-import { type Controls, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
+import { type UiState, type DashboardState, summarizeCluster, summarizeNodes } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 
 /** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
 const PUBLISH_INTERVAL_MS = 250;
-/** After these events a simulated run continues from an earlier moment. */
-const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
+/** After these events, a simulated run continues from an earlier moment and its later events are discarded. */
+const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
 
 /** One run of the dashboard. It does not stop the cluster. */
-export class Session {
+export class DashboardSession {
   /** The message to print on exit. Once the user has shared the run, it contains the command that replays the run. */
   exitMessage = '';
   readonly #cluster: ShownCluster;
@@ -27,10 +27,10 @@ export class Session {
   readonly #onQuit: () => void;
   readonly #timeline = new Timeline();
   readonly #cleanups: (() => void)[];
-  #controls: Controls = { filter: '', scrollOffset: 0 };
-  #snapshot: Snapshot;
+  #controls: UiState = { filter: '', scrollOffset: 0 };
+  #dashboard: DashboardState;
   #listener: (() => void) | undefined;
-  #keyRowCount = 1;
+  #keyspaceRowCount = 1;
   #lastWrittenKey: string | undefined;
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
@@ -46,24 +46,24 @@ export class Session {
       cluster.onEvent((event) => this.#addEvent(event)),
       cluster.onView((view) => this.#timeline.addView(view)),
     ];
-    this.#snapshot = this.#takeSnapshot();
+    this.#dashboard = this.#buildState();
   }
 
-  /** This function and {@link getSnapshot} form the store for React's `useSyncExternalStore`. */
+  /** This function and {@link getState} form the store for React's `useSyncExternalStore`. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listener = listener;
     return () => (this.#listener = undefined);
   };
 
-  readonly getSnapshot = (): Snapshot => this.#snapshot;
+  readonly getState = (): DashboardState => this.#dashboard;
 
-  /** Handles keys in order. Each key is handled in the state that the previous keys have produced. */
+  /** Handles key presses in order. Each one is handled in the state that the previous ones have produced. */
   handleKeys(keys: readonly string[]): void {
     for (const key of keys) {
-      // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
-      const snapshot =
-        this.#controls.input === undefined ? this.#takeSnapshot() : { ...this.#snapshot, controls: this.#controls };
-      const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, snapshot);
+      // Typing changes only `#controls`, so the rest of the state is not rebuilt for each character of a long paste.
+      const dashboard =
+        this.#controls.input === undefined ? this.#buildState() : { ...this.#dashboard, uiState: this.#controls };
+      const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, dashboard);
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
       if (tourAction !== undefined) this.#commandRunner.tour[tourAction]();
@@ -95,12 +95,12 @@ export class Session {
   }
 
   /** Tells the session how many rows of the keyspace fit on the screen. */
-  setKeyRowCount(count: number): void {
-    this.#keyRowCount = count;
+  setKeyspaceRowCount(count: number): void {
+    this.#keyspaceRowCount = count;
     void this.#publishNow();
   }
 
-  /** Stops the write load, ends all pending requests, and stops publishing snapshots. */
+  /** Stops the write load, ends all pending requests, and stops publishing state. */
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     this.#listener = undefined;
@@ -113,7 +113,7 @@ export class Session {
 
   #addEvent(event: ClusterEvent): void {
     const { atMs, node, kind } = event;
-    if (BRANCHING_EVENTS.has(kind)) this.#timeline.rewind(atMs);
+    if (REWINDING_EVENT_KINDS.has(kind)) this.#timeline.rewind(atMs);
     const line = describeEvent(event);
     if (line !== undefined) this.#timeline.addEvent({ ...line, atMs, node });
   }
@@ -132,7 +132,7 @@ export class Session {
   async #readKeyspace(): Promise<void> {
     const { filter, scrollOffset } = this.#controls;
     const pinnedKey = this.#lastWrittenKey;
-    const count = this.#keyRowCount - (this.#snapshot.keyspace.pinnedRow === undefined ? 0 : 1);
+    const count = this.#keyspaceRowCount - (this.#dashboard.keyspace.pinnedRow === undefined ? 0 : 1);
     await this.#keyspaceReader.update({ filter, offset: scrollOffset, count, pinnedKey });
   }
 
@@ -144,24 +144,24 @@ export class Session {
     this.#publish();
   }
 
-  /** Publishes a snapshot if it differs from the last one, so that nothing is drawn while the cluster is idle. */
+  /** Publishes the state if it has changed, so that nothing is drawn while the cluster is idle. */
   #publish(): void {
     if (this.#listener === undefined) return;
-    const snapshot = this.#takeSnapshot();
-    if (isDeepStrictEqual(snapshot, this.#snapshot)) return;
-    this.#snapshot = snapshot;
+    const dashboard = this.#buildState();
+    if (isDeepStrictEqual(dashboard, this.#dashboard)) return;
+    this.#dashboard = dashboard;
     this.#listener();
   }
 
-  #takeSnapshot(): Snapshot {
+  #buildState(): DashboardState {
     const view = this.#cluster.view();
-    const controls = this.#controls;
+    const uiState = this.#controls;
     const nodes = summarizeNodes(view);
     const selectedNodeId =
-      [controls.chosenNodeId, view.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
+      [uiState.chosenNodeId, view.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
       at(nodes, 0).id;
     return {
-      controls,
+      uiState,
       selectedNodeId,
       summary: summarizeCluster(view, this.#commandRunner.executor),
       nodes,
@@ -169,7 +169,7 @@ export class Session {
       events: this.#timeline.listEvents(view.atMs),
       throughput: this.#timeline.listThroughput(view.atMs),
       tour: this.#commandRunner.tour.observe(),
-      inspectedNode: controls.page === 'details' ? findNode(view, selectedNodeId) : undefined,
+      inspectedNode: uiState.page === 'details' ? findNode(view, selectedNodeId) : undefined,
     };
   }
 }

@@ -1,4 +1,4 @@
-/** Everything that the dashboard shows, as plain data. Components draw a snapshot, and know nothing of the cluster. */
+/** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
@@ -9,28 +9,28 @@ import type { KeyspaceView } from './keyspace.ts';
 import { findNode, isInMinority } from './queries.ts';
 import type { TourPage } from './tour.ts';
 
-/** One frame of the dashboard. All texts in it are printable, except those of `inspectedNode`. */
-export interface Snapshot {
-  readonly controls: Controls;
+/** The state of one frame of the dashboard. All texts in it are safe to print, except those of `inspectedNode`. */
+export interface DashboardState {
+  readonly uiState: UiState;
   /** The id of the node that hotkeys act on. */
   readonly selectedNodeId: number;
-  readonly summary: Summary;
+  readonly summary: ClusterSummary;
   readonly nodes: readonly NodeSummary[];
   readonly keyspace: KeyspaceView;
   readonly events: readonly EventLine[];
   /** The number of writes that were committed in each recent second, oldest first. */
   readonly throughput: readonly number[];
-  /** The selected node, while its details are open. */
+  /** The selected node if its details page is open, otherwise undefined. */
   readonly inspectedNode: NodeView | undefined;
-  /** The page of the guided tour, while it runs. */
+  /** The current page of the guided tour, or undefined if the tour is not running. */
   readonly tour: TourPage | undefined;
 }
 
 /** What the user has chosen, opened and typed. */
-export interface Controls {
+export interface UiState {
   /** The node that the user chose. While it is undefined, the selection follows the leader. */
   readonly chosenNodeId?: number | undefined;
-  /** The page that covers the panels. */
+  /** The open page, which is drawn in place of the panels. */
   readonly page?: 'details' | 'menu' | 'help' | undefined;
   /** The line that is being typed. */
   readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
@@ -42,8 +42,9 @@ export interface Controls {
 }
 
 /** The state of the cluster as a whole. */
-export interface Summary extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
-  /** The `host:port` of a running node; empty without client ports. */
+export interface ClusterSummary
+  extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
+  /** The client address (`host:port`) of a running node. It is empty if the nodes do not listen for clients. */
   readonly clientAddress: string;
   /** The rate of the generated write load, in writes per second. */
   readonly loadRate: number;
@@ -82,8 +83,8 @@ export interface EventLine extends EventText {
   readonly node: number;
 }
 
-/** Summarizes a cluster, and what the executor's clients have seen of it. */
-export function summarizeCluster(view: ShownView, executor: Executor): Summary {
+/** Summarizes a cluster, and the history of the requests that the executor has sent to it. */
+export function summarizeCluster(view: ShownView, executor: Executor): ClusterSummary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
   return {
     ...executor.summary,
@@ -109,8 +110,8 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
     const peer = leader?.peers.find((each) => each.id === id);
     // Nodes report at different moments. A follower's indexes are capped at the leader's, because a newer report could otherwise
     // show the follower ahead of its leader.
-    const cappingLeader = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
-    const commitIndex = Math.min(raft?.commit ?? 0, cappingLeader?.commit ?? Infinity);
+    const sameTermLeader = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
+    const commitIndex = Math.min(raft?.commit ?? 0, sameTermLeader?.commit ?? Infinity);
     return {
       id,
       role: findRole(node),
@@ -122,7 +123,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       commitIndex,
       lastApplied: Math.min(raft?.applied ?? 0, commitIndex),
       firstIndex: raft?.first ?? 1,
-      lastIndex: Math.min(raft?.last.index ?? 0, cappingLeader?.last.index ?? Infinity),
+      lastIndex: Math.min(raft?.last.index ?? 0, sameTermLeader?.last.index ?? Infinity),
       terms: status?.local.terms ?? [],
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
     };

@@ -42,7 +42,7 @@ export async function withAlternateScreen<T>(placeholder: string, run: () => Pro
 }
 
 /**
- * Calls back once when the terminal of this process is gone. A process outside the terminal's session, such as one that `su -c` or
+ * Calls `onHangUp` once when the terminal of this process has been closed. A process outside the terminal's session, such as one that `su -c` or
  * `docker exec` has started, gets no SIGHUP, and notices nothing until it reads or writes.
  *
  * @returns a function that stops watching
@@ -74,9 +74,9 @@ class AlternateScreen {
       // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have written to it,
       // so the screen is reset.
       this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE));
-      // A paused stream emits only what Ink reads, so this listener takes no key away from Ink.
+      // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away from Ink.
       stdin.pause();
-      // In raw mode Ctrl-Z is an ordinary key. Process 0 stands for the whole job, which may include npx.
+      // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.
       this.#listen(stdin, 'data', (keys: unknown) => {
         if (String(keys).includes(CTRL_Z)) this.#suspend(0);
       });
@@ -107,7 +107,10 @@ class AlternateScreen {
 
   readonly #onStopSignal = (): void => this.#suspend(process.pid);
 
-  /** Stops the process, and returns when it is continued. The kernel ignores the signal if no shell could continue it. */
+  /**
+   * Suspends the process, and returns after SIGCONT. The kernel ignores SIGTSTP if there is no shell that could resume the
+   * process.
+   */
   #suspend(pid: number): void {
     const wasRaw = process.stdin.isRaw;
     this.#restoreTerminal();

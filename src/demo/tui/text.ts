@@ -37,7 +37,7 @@ export function makePrintable(text: string): string {
   const truncatedText = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
   if (ASCII.test(truncatedText)) return truncatedText;
   const safeText = sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
-  // Ink gives a grapheme one cell, but a terminal gives a cell to each letter in the grapheme. All letters after the first are
+  // Ink counts a grapheme as one cell, but a terminal uses one cell for each letter in the grapheme. All letters after the first are
   // therefore shown as code points.
   return Array.from(graphemeSegmenter.segment(safeText), ({ segment }) =>
     segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),

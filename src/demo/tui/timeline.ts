@@ -5,7 +5,7 @@ import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
-/** A snapshot has at most this many events, which is more than a screen shows. */
+/** `listEvents` returns at most this many events, which is more than fit on a screen. */
 const EVENTS_SHOWN_MAX = 100;
 
 /** A simulated cluster can be rewound, so each query takes the time that is currently shown. */
@@ -34,7 +34,7 @@ export class Timeline {
     }
   }
 
-  /** Forgets what happened after `atMs`, because the run has branched off there. */
+  /** Discards the events and revisions after `atMs`, because the simulated run continues from that moment. */
   rewind(atMs: number): void {
     this.#events = this.#events.filter((event) => event.atMs <= atMs);
     for (const second of this.#revisionBySecond.keys()) if (second > atMs / 1000) this.#revisionBySecond.delete(second);
@@ -44,7 +44,9 @@ export class Timeline {
     return this.#events.filter(({ atMs }) => atMs <= untilMs).slice(-EVENTS_SHOWN_MAX);
   }
 
-  /** Returns the number of writes in each complete second. Where views are missing, the writes are spread evenly over the gap. */
+  /**
+   * Returns the number of writes in each complete second. If some seconds have no sample, the writes are spread evenly over them.
+   */
   listThroughput(untilMs: number): readonly number[] {
     const samples = [...this.#revisionBySecond].filter(([second]) => second < Math.floor(untilMs / 1000));
     return samples.flatMap(([second, revision], position) => {

@@ -9,12 +9,12 @@ export interface TourInput {
   readonly executor: Executor;
 }
 
-/** An instruction to the user or, without a command, a note on what the tour waits for. */
+/** An instruction to the user. A prompt without a command only says what the tour is waiting for. */
 export interface Prompt {
   readonly text: string;
   readonly command?: string;
   /** The hotkeys that do the same as the command, if there are any. */
-  readonly keys?: string;
+  readonly hotkeys?: string;
 }
 
 /** The voters of the newest configuration, running or not. */
@@ -48,7 +48,7 @@ export function formatNodes(nodes: readonly NodeView[]): string {
 
 /** Creates a prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them. */
 export function createNodePrompt(text: string, command: string, id: number, key: string): Prompt {
-  return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
+  return id > 9 ? { text, command } : { text, command, hotkeys: `${id} to select n${id}, then ${key}` };
 }
 
 /** Returns a prompt to repair the first fault of a link or a voter, or undefined if there is no fault. */
@@ -60,7 +60,7 @@ export function findFaultPrompt(
     return {
       text: 'Some links are cut, slow or lossy. Heal the network to go on.',
       command: 'heal',
-      keys: 'h',
+      hotkeys: 'h',
     };
   const wipedNode = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
@@ -86,10 +86,13 @@ export function findFaultPrompt(
 }
 
 /**
- * Returns a prompt for what keeps the cluster from being healthy, or undefined if it is healthy. A healthy cluster has no fault
- * (see {@link findFaultPrompt}) and at least three voters, and all running voters follow the same leader.
+ * Returns a prompt about the first reason why the cluster is not healthy, or undefined if it is healthy. A healthy cluster has no
+ * fault (see {@link findFaultPrompt}) and at least three voters, and all running voters follow the same leader.
  */
-export function findHealthPrompt(input: TourInput, nodesAllowedDown: readonly NodeView[] = []): Prompt | undefined {
+export function findUnhealthyClusterPrompt(
+  input: TourInput,
+  nodesAllowedDown: readonly NodeView[] = [],
+): Prompt | undefined {
   const { view } = input;
   const faultPrompt = findFaultPrompt(input, nodesAllowedDown);
   if (faultPrompt !== undefined) return faultPrompt;
@@ -97,7 +100,7 @@ export function findHealthPrompt(input: TourInput, nodesAllowedDown: readonly No
   if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
   const voters = listVoters(view);
   const isGrowing = view.nodes.some(({ memberRole }) => memberRole === 'none' || memberRole === 'promoting');
-  if (view.isJoint || (voters.length < 3 && isGrowing)) return { text: 'Waiting for a change of members to end.' };
+  if (view.isJoint || (voters.length < 3 && isGrowing)) return { text: 'Waiting for a membership change to finish.' };
   if (voters.length < 3)
     return {
       text: `The tour needs at least 3 voting nodes, and this cluster has ${voters.length}.`,

@@ -1,6 +1,6 @@
 /**
- * The steps of the tour. An explanation states, in the past tense, only what can be proved by comparing two views of the cluster.
- * It also cites the rules that account for it, from the Raft paper (§) or from Ongaro's thesis.
+ * The steps of the tour. Each step ends with an explanation of what happened. The explanation states only facts that follow from
+ * comparing two views of the cluster, and cites the relevant rules from the Raft paper (§) or from Ongaro's thesis.
  */
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
@@ -9,7 +9,7 @@ import { findNode, findTerm, isInMinority } from './queries.ts';
 import {
   createNodePrompt,
   findFaultPrompt,
-  findHealthPrompt,
+  findUnhealthyClusterPrompt,
   findLeader,
   formatNodes,
   listRunningVoters,
@@ -27,24 +27,24 @@ export type StepProgress = { readonly pages: readonly string[] } | Prompt;
 /** A step that starts from a healthy cluster. */
 interface ExperimentStep {
   readonly title: string;
-  /** Returns what must happen before the action, or undefined when the cluster is ready. */
-  readonly findObstacle: (input: TourInput) => Prompt | undefined;
+  /** Returns a prompt about a precondition of the step that is not met, or undefined if the cluster is ready. */
+  readonly checkPreconditions: (input: TourInput) => Prompt | undefined;
   /** Returns what the step shows once the cluster is ready, which is usually a prompt for the user's action. */
   readonly introduce: (input: TourInput) => StepProgress;
   /**
    * Compares the cluster with the last view before the user's action. Returns undefined until the effect of the action is
    * visible.
    */
-  readonly watchEffect: (previousView: ShownView, input: TourInput) => StepProgress | undefined;
+  readonly checkEffect: (previousView: ShownView, input: TourInput) => StepProgress | undefined;
 }
 
 /**
- * A step that undoes the fault of the previous step, for example by restarting a node. `previousView` is the view that the
- * previous step explained.
+ * A step that undoes the fault of the previous step, for example by restarting a node. `previousView` is the view in which the
+ * previous step saw the effect of its fault.
  */
 interface RecoveryStep {
   readonly title: string;
-  readonly watchRepair: (previousView: ShownView, input: TourInput) => StepProgress;
+  readonly checkRepair: (previousView: ShownView, input: TourInput) => StepProgress;
 }
 
 /**
@@ -57,32 +57,37 @@ const CLOCK_SLACK_MS = 50;
 export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
   {
     title: 'The leader',
-    findObstacle: findHealthPrompt,
+    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: explainLeader,
-    watchEffect: () => undefined,
+    checkEffect: () => undefined,
   },
-  { title: 'Write a key', findObstacle: findHealthPrompt, introduce: promptToWrite, watchEffect: watchWrite },
+  {
+    title: 'Write a key',
+    checkPreconditions: findUnhealthyClusterPrompt,
+    introduce: promptToWrite,
+    checkEffect: checkWrite,
+  },
   {
     title: 'Crash the leader',
-    findObstacle: findHealthPrompt,
+    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: promptToCrashLeader,
-    watchEffect: watchElection,
+    checkEffect: checkElection,
   },
-  { title: 'Restart a node', watchRepair: watchRestart },
+  { title: 'Restart a node', checkRepair: checkRestart },
   {
     title: 'Partition the network',
-    findObstacle: findHealthPrompt,
+    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: promptToPartition,
-    watchEffect: watchPartition,
+    checkEffect: checkPartition,
   },
-  { title: 'Heal the network', watchRepair: watchHeal },
+  { title: 'Heal the network', checkRepair: checkHeal },
   {
     title: 'Lose the majority',
-    findObstacle: findHealthPromptAllowingCrashes,
+    checkPreconditions: findUnhealthyClusterPromptAllowingCrashes,
     introduce: promptToCrashMajority,
-    watchEffect: watchOutage,
+    checkEffect: checkOutage,
   },
-  { title: 'Recover', watchRepair: watchRecovery },
+  { title: 'Recover', checkRepair: checkRecovery },
 ];
 
 function explainLeader({ view }: TourInput): StepProgress {
@@ -90,7 +95,9 @@ function explainLeader({ view }: TourInput): StepProgress {
   const voterCount = listVoters(view).length;
   const toleratedFailures = voterCount - view.quorum;
   const evenSizeText =
-    voterCount % 2 === 0 ? ` An even number gains nothing: ${voterCount - 1} nodes tolerate as many.` : '';
+    voterCount % 2 === 0
+      ? ` An even number of nodes does not help: ${voterCount - 1} nodes tolerate the same number of failures.`
+      : '';
   return {
     pages: [
       `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into numbered terms; ` +
@@ -108,7 +115,7 @@ function promptToWrite({ executor }: TourInput): Prompt {
   return { text: 'Write the value 1 to the key x, and watch the logs.', command: 'set x 1' };
 }
 
-function watchWrite(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+function checkWrite(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findLeader(previousView)?.raft;
   const leader = findLeader(view);
   if (oldLeader === undefined || leader?.raft.term !== oldLeader.term) return undefined;
@@ -138,18 +145,18 @@ function promptToCrashLeader({ view: { leader } }: TourInput): Prompt {
   );
 }
 
-function watchElection(previousView: ShownView, input: TourInput): StepProgress | undefined {
+function checkElection(previousView: ShownView, input: TourInput): StepProgress | undefined {
   const oldLeader = findNode(input.view, previousView.leader);
   if (oldLeader?.state !== 'crashed') return undefined;
-  const obstacle = findHealthPrompt(input, [oldLeader]);
-  if (obstacle !== undefined)
-    return { ...obstacle, text: `n${oldLeader.id} sends no more heartbeats. ${obstacle.text}` };
+  const preconditionPrompt = findUnhealthyClusterPrompt(input, [oldLeader]);
+  if (preconditionPrompt !== undefined)
+    return { ...preconditionPrompt, text: `n${oldLeader.id} sends no more heartbeats. ${preconditionPrompt.text}` };
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
   const skippedTermText =
-    term > previousView.term + 1 ? ` The election of term ${previousView.term + 1} gave no lasting leader.` : '';
+    term > previousView.term + 1 ? ` Term ${previousView.term + 1} had no leader, or lost it again.` : '';
   return {
     pages: [
-      `A follower that hears no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
+      `A follower that hears from no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
         `(§5.2). The timeout of n${id} ran out. It first asked whether the others would vote for it: this is pre-vote, an extension ` +
         "that the paper does not have (Ongaro's thesis, §9.6).",
       `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the others. ` +
@@ -160,7 +167,7 @@ function watchElection(previousView: ShownView, input: TourInput): StepProgress 
   };
 }
 
-function watchRestart(previousView: ShownView, input: TourInput): StepProgress {
+function checkRestart(previousView: ShownView, input: TourInput): StepProgress {
   const { id, status } = at(listCrashed(previousView), 0);
   const node = findNode(input.view, id);
   if (node?.state === 'crashed')
@@ -170,10 +177,10 @@ function watchRestart(previousView: ShownView, input: TourInput): StepProgress {
       id,
       'r',
     );
-  const obstacle = findHealthPrompt(input);
+  const preconditionPrompt = findUnhealthyClusterPrompt(input);
   const [raftBeforeCrash, raft] = [status?.raft, node?.status?.raft];
-  if (obstacle !== undefined || raftBeforeCrash === undefined || raft === undefined)
-    return obstacle ?? { text: `n${id} is gone.` };
+  if (preconditionPrompt !== undefined || raftBeforeCrash === undefined || raft === undefined)
+    return preconditionPrompt ?? { text: `n${id} is gone.` };
   return {
     pages: [
       `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log (Figure 2). It had crashed in ` +
@@ -184,11 +191,12 @@ function watchRestart(previousView: ShownView, input: TourInput): StepProgress {
 }
 
 function promptToPartition({ view, executor }: TourInput): Prompt {
-  // The leader steps down within about an election timeout. Only writes in that time become uncommitted entries.
+  // The isolated leader steps down within about an election timeout. The load must be high enough that writes reach it before
+  // then, because only those writes become uncommitted entries.
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
   if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
     const text = 'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
-    return { text, command: 'load 20', keys: 'w until the load is 20 writes a second' };
+    return { text, command: 'load 20', hotkeys: 'w until the load is 20 writes a second' };
   }
   const names = listFollowers(view).map(({ id }) => `n${id}`);
   const minorityPeers = names.splice(0, listVoters(view).length - view.quorum - 1);
@@ -197,7 +205,7 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
   return createNodePrompt(text, command, view.leader, 'p');
 }
 
-function watchPartition(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+function checkPartition(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findNode(view, previousView.leader);
   if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
   // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores those
@@ -210,14 +218,14 @@ function watchPartition(previousView: ShownView, { view }: TourInput): StepProgr
     return {
       text: `No side has a majority of ${view.quorum} nodes. Heal the network to try again.`,
       command: 'heal',
-      keys: 'h',
+      hotkeys: 'h',
     };
   const leader = findLeader(view)?.raft;
   if (role === 'leader' || leader === undefined)
     return { text: `Waiting for n${oldLeader.id} to step down, and for the others to elect a leader.` };
   const entriesText =
     last.index > commit
-      ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has acknowledged no write there. ` +
+      ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has not acknowledged those writes. ` +
         'An uncommitted entry may still be committed by a later leader, or be overwritten (§5.3).'
       : `n${oldLeader.id} has no uncommitted entries: no write reached it between the cut and its stepping down.`;
   return {
@@ -230,12 +238,12 @@ function watchPartition(previousView: ShownView, { view }: TourInput): StepProgr
   };
 }
 
-function watchHeal(previousView: ShownView, input: TourInput): StepProgress {
+function checkHeal(previousView: ShownView, input: TourInput): StepProgress {
   const { view } = input;
   if (view.links.length > 0)
-    return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', keys: 'h' };
-  const obstacle = findHealthPrompt(input);
-  if (obstacle !== undefined) return obstacle;
+    return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', hotkeys: 'h' };
+  const preconditionPrompt = findUnhealthyClusterPrompt(input);
+  if (preconditionPrompt !== undefined) return preconditionPrompt;
   const rejoinedNodes = listRunningVoters(previousView).filter((node) => isInMinority(previousView, node));
   const overwriteTexts = rejoinedNodes.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
   return {
@@ -244,10 +252,10 @@ function watchHeal(previousView: ShownView, input: TourInput): StepProgress {
         'term of the entry before the new ones, and a follower refuses it unless its log has that entry. After this consistency ' +
         'check fails, the leader goes back until the logs agree, and sends its entries from there (§5.3).',
       overwriteTexts.length > 0
-        ? `${overwriteTexts[0]} What it deleted was never committed, so no client was told of a success; a client may ` +
-          'have sent its write again. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
+        ? `${overwriteTexts[0]} No deleted entry was committed or acknowledged, but a client may ` +
+          'have retried its write. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
         : "A follower deletes entries that conflict with the leader's: same index, different term. The logs show no such entry this " +
-          'time. There is one when a leader takes a write after it was cut off, which is likely under load or with --slow.',
+          'time. A conflict arises when a leader accepts a write after it was cut off, which is likely under load or with --slow.',
     ],
   };
 }
@@ -273,8 +281,8 @@ function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefin
   return undefined;
 }
 
-function findHealthPromptAllowingCrashes(input: TourInput): Prompt | undefined {
-  return findHealthPrompt(input, hasMajority(input.view) ? input.view.nodes : []);
+function findUnhealthyClusterPromptAllowingCrashes(input: TourInput): Prompt | undefined {
+  return findUnhealthyClusterPrompt(input, hasMajority(input.view) ? input.view.nodes : []);
 }
 
 function promptToCrashMajority({ view }: TourInput): Prompt {
@@ -287,7 +295,7 @@ function promptToCrashMajority({ view }: TourInput): Prompt {
   );
 }
 
-function watchOutage(_: ShownView, input: TourInput): StepProgress | undefined {
+function checkOutage(_: ShownView, input: TourInput): StepProgress | undefined {
   const { view } = input;
   if (hasMajority(view)) return undefined;
   const faultPrompt = findFaultPrompt(input, view.nodes);
@@ -302,7 +310,7 @@ function watchOutage(_: ShownView, input: TourInput): StepProgress | undefined {
   };
 }
 
-function watchRecovery(previousView: ShownView, input: TourInput): StepProgress {
+function checkRecovery(previousView: ShownView, input: TourInput): StepProgress {
   const { view } = input;
   const crashedNodes = listCrashed(view);
   if (listVoters(view).length - crashedNodes.length < view.quorum) {
@@ -320,8 +328,8 @@ function watchRecovery(previousView: ShownView, input: TourInput): StepProgress 
     return findFaultPrompt(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
   return {
     pages: [
-      `A majority ran again, and n${leader.id} led it in term ${leader.term}. Everything up to index ${index} was committed before, and ` +
-        `its commitIndex has reached ${leader.commit}. A committed entry is in the log of every leader of a later term: this is the ` +
+      `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to index ${index} before the outage, and ` +
+        `the leader's commitIndex has reached ${leader.commit}. A committed entry is in the log of every leader of a later term: this is the ` +
         'Leader Completeness property (Figure 3, §5.4).',
       'That was Raft: leader election, log replication and safety. Try next: restart the other nodes; read your key with "get x"; ' +
         'freeze the leader, and thaw it after the election; isolate a follower, and see that pre-vote keeps its term from rising. ' +

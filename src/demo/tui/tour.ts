@@ -7,7 +7,7 @@ import type { ShownView } from '../../sim/time-travel/view.ts';
 import type { Prompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';
 
-/** What a screen shows of the tour. A page without a command either explains, or waits for the cluster. */
+/** One page of the tour. A page without a command is either an explanation, or says what the tour is waiting for. */
 export interface TourPage extends Prompt {
   /** For example `Tour 3/8: Crash the leader`. */
   readonly title: string;
@@ -20,7 +20,7 @@ export class Tour {
   readonly #executor: Executor;
   /** The index of the current step, or undefined while the tour is closed. */
   #stepIndex: number | undefined;
-  /** The last view before the user's action; undefined while the cluster is not ready for it. */
+  /** The last view before the user's action. It is undefined while the preconditions of the step are not met. */
   #viewBeforeAction: ShownView | undefined;
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
@@ -74,7 +74,7 @@ export class Tour {
       title,
       text: `${progress.text} Time is paused.`,
       command: 'run',
-      keys: 'Space',
+      hotkeys: 'Space',
       nextAction: 'skip',
     };
   }
@@ -82,17 +82,17 @@ export class Tour {
   #advance(index: number, view: ShownView): StepProgress {
     const step = at(STEPS, index);
     const input = { view, executor: this.#executor };
-    if ('watchRepair' in step) return step.watchRepair(this.#viewBeforeAction ?? view, input);
-    const progress = this.#viewBeforeAction && step.watchEffect(this.#viewBeforeAction, input);
+    if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);
+    const progress = this.#viewBeforeAction && step.checkEffect(this.#viewBeforeAction, input);
     if (progress !== undefined) {
       // The recovery step that follows compares the cluster with this view, even if the user repairs the fault while still
       // reading the explanation.
       if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }
-    const obstacle = step.findObstacle(input);
-    this.#viewBeforeAction = obstacle === undefined ? view : undefined;
-    return obstacle ?? step.introduce(input);
+    const preconditionPrompt = step.checkPreconditions(input);
+    this.#viewBeforeAction = preconditionPrompt === undefined ? view : undefined;
+    return preconditionPrompt ?? step.introduce(input);
   }
 
   #goToStep(stepIndex: number): void {
@@ -103,5 +103,5 @@ export class Tour {
 }
 
 function isRecoveryStep(stepIndex: number): boolean {
-  return 'watchRepair' in (STEPS[stepIndex] ?? {});
+  return 'checkRepair' in (STEPS[stepIndex] ?? {});
 }

@@ -1,7 +1,7 @@
-/** The frame of the page: header, lesson, picture, side panel and timeline, and the keys that work everywhere. */
+/** The layout of the page (header, lesson, cluster, side panel and timeline) and its global keyboard shortcuts. */
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
-import { explainReception } from '../lessons/reception.ts';
-import { type Story, buildStory } from '../lessons/story.ts';
+import { previewDelivery } from '../lessons/reception.ts';
+import { type DiagramContent, buildDiagramContent } from '../lessons/story.ts';
 import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
@@ -13,7 +13,7 @@ import { Logs } from './logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
-import { Evidence, SpaceTime } from './space-time.tsx';
+import { ViolationSummary, SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
 
@@ -25,8 +25,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
   useClassroom(progress);
 
-  const [story, setDiagramShown] = useDiagram(player, view);
-  // Moving through time closes the diagram, because the diagram is static.
+  const [diagram, setDiagramShown] = useDiagram(player, view);
+  // Playing, stepping and seeking close the space-time diagram, because it is not animated.
   const playOrPause = (): void => {
     setDiagramShown(false);
     player.setPlaying(!isPlaying);
@@ -46,38 +46,43 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     '[': () => player.setSpeed(view.speed / 2),
     ']': () => player.setSpeed(view.speed * 2),
     u: () => void player.undo(),
-    v: () => setDiagramShown(story === undefined),
+    v: () => setDiagramShown(diagram === undefined),
     '?': () => setDialog('glossary'),
   });
 
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
-  if (scene === undefined || frame === undefined) return <Placeholder failure={view.notice} />;
+  if (scene === undefined || frame === undefined) return <Placeholder errorMessage={view.notice} />;
   const panelProps = {
     player,
     view,
     scene,
     frame,
     solvedLevels: progress.solvedLessons,
-    onDialog: setDialog,
+    onDialogChange: setDialog,
   };
   const viewToggle = (
-    <button className="view-toggle" onClick={() => setDiagramShown(story === undefined)}>
-      {story === undefined ? 'Diagram' : 'Show cluster'}
+    <button className="view-toggle" onClick={() => setDiagramShown(diagram === undefined)}>
+      {diagram === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
-      <LessonPanel key={scene.address} {...panelProps} story={story} />
-      {story === undefined ? (
-        <ClusterPane key={`picture ${scene.address}`} {...panelProps} frameIndex={frameIndex} toggle={viewToggle} />
+      <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
+      {diagram === undefined ? (
+        <ClusterPane
+          key={`picture ${scene.urlFragment}`}
+          {...panelProps}
+          frameIndex={frameIndex}
+          viewToggle={viewToggle}
+        />
       ) : (
         <main className="stage wide">
           {viewToggle}
-          <SpaceTime story={story} />
-          <Evidence story={story} />
+          <SpaceTimeDiagram content={diagram} />
+          <ViolationSummary content={diagram} />
         </main>
       )}
       <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
@@ -90,33 +95,33 @@ export function App({ player }: { readonly player: Player }): ReactNode {
  * Returns the content of the space-time diagram (undefined while the diagram is hidden), and a function that shows or hides the
  * diagram.
  */
-function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isShown: boolean) => void] {
+function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
   // A violation opens the diagram automatically. If the student opens or closes the diagram, that choice applies until the scene
   // or the violation changes.
-  const situationKey = `${scene?.address} ${violation?.text}`;
-  const [choice, setChoice] = useState({ situation: situationKey, isShown: false });
-  const shouldShow = choice.situation === situationKey ? choice.isShown : violation !== undefined;
+  const sceneAndViolationKey = `${scene?.urlFragment} ${violation?.text}`;
+  const [choice, setChoice] = useState({ sceneAndViolationKey: sceneAndViolationKey, isShown: false });
+  const shouldShow = choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : violation !== undefined;
   const isVisible = shouldShow && !isPlaying && trace.length > 0;
   const broken = scene?.lesson.broken;
-  const story = useMemo(
-    () => (isVisible ? buildStory(trace, violation, broken) : undefined),
+  const diagram = useMemo(
+    () => (isVisible ? buildDiagramContent(trace, violation, broken) : undefined),
     [isVisible, trace, violation, broken],
   );
   const setDiagramShown = (isShown: boolean): void => {
     if (isShown) player.setPlaying(false);
-    setChoice({ situation: situationKey, isShown });
+    setChoice({ sceneAndViolationKey: sceneAndViolationKey, isShown });
   };
-  return [story, setDiagramShown];
+  return [diagram, setDiagramShown];
 }
 
 /** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
-export function Placeholder({ failure }: { failure: string }): ReactNode {
-  if (failure === '') return <main className="placeholder">Starting the servers…</main>;
+export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
+  if (errorMessage === '') return <main className="placeholder">Starting the servers…</main>;
   return (
     <main className="placeholder">
       <h1>This link cannot be opened</h1>
-      <p role="alert">{failure}</p>
+      <p role="alert">{errorMessage}</p>
       <a className="button primary" href="#opening">
         Go to the start page
       </a>
@@ -125,7 +130,7 @@ export function Placeholder({ failure }: { failure: string }): ReactNode {
 }
 
 /** The cluster and the side panel, which share the selection. */
-function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode }): ReactNode {
+function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: ReactNode }): ReactNode {
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
@@ -144,13 +149,13 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
   const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
   useKeys({
     ...Object.fromEntries(frame.servers.map(({ id }) => [id, () => select({ kind: 'server', id })])),
-    ...Object.fromEntries(actions.map(({ key = '', command }) => [key, () => void player.move(command)])),
+    ...Object.fromEntries(actions.map(({ key = '', command }) => [key, () => void player.runCommand(command)])),
     m: () => nextMessage && select({ kind: 'message', id: nextMessage.id }),
   });
   return (
     <>
       <main className="stage">
-        {props.toggle}
+        {props.viewToggle}
         <Cluster trace={trace} frame={frame} nowMs={nowMs} selection={selection} onSelect={select} />
       </main>
       <aside>
@@ -161,9 +166,9 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
           <Inspector
             frame={frame}
             selection={selection}
-            deliveryPreview={message && explainReception(message, frame, scene.lesson)}
+            deliveryPreview={message && previewDelivery(message, frame, scene.lesson)}
             actions={actions}
-            onCommand={(command) => void player.move(command)}
+            onCommand={(command) => void player.runCommand(command)}
           />
         </section>
       </aside>

@@ -6,7 +6,7 @@ import { FREE_PLAY_NAME } from '../lessons/address.ts';
 import { type ClassSummary, type ProgressReport, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';
-import { syncStoredValue } from './progress.ts';
+import { getOrSetStoredValue } from './progress.ts';
 import { formatText } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
@@ -14,11 +14,11 @@ const EMPTY_SUMMARY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, v
 const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
 const ACCESS_DENIED_TEXT = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
-/** The steps of the tour and the levels, each with its kind and its number within that kind. */
-const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
+/** All lessons (tour pages and levels), each with its kind and its number within that kind. */
+const NUMBERED_LESSONS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
   lessons.map((lesson, i) => ({ ...lesson, kind, number: i + 1 })),
 );
-type Step = (typeof STEPS)[number];
+type NumberedLesson = (typeof NUMBERED_LESSONS)[number];
 
 /** Whether this page was served by `oxide-kv learn`. A copy of the page from anywhere else makes no requests. */
 function hasServer(): boolean {
@@ -28,7 +28,7 @@ function hasServer(): boolean {
 /** Returns the random id by which the server recognizes this browser after a reload, and in another tab. */
 function getStudentId(): string | undefined {
   const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
-  return syncStoredValue('learner') ?? syncStoredValue('learner', digits.join(''));
+  return getOrSetStoredValue('learner') ?? getOrSetStoredValue('learner', digits.join(''));
 }
 
 /** Reports the student's progress whenever it changes, so neither a timer nor an open connection is needed. */
@@ -46,8 +46,8 @@ export function useClassroom(report: ProgressReport): void {
   }, [query]);
 }
 
-/** Whether the address asks for the teacher's view. */
-export function isTeacherAddress(): boolean {
+/** Whether the URL requests the teacher's view. */
+export function isTeacherUrl(): boolean {
   return hasServer() && TEACHER_FRAGMENT.test(location.hash);
 }
 
@@ -55,9 +55,9 @@ export function isTeacherAddress(): boolean {
 export function TeacherView(): ReactNode {
   const [summary, setSummary] = useState(EMPTY_SUMMARY);
   const [problem, setProblem] = useState<string>();
-  const [chosenStep, setChosenStep] = useState<Step>();
+  const [chosenLesson, setChosenLesson] = useState<NumberedLesson>();
   useEffect(() => {
-    const token = syncStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
+    const token = getOrSetStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
     // The token is removed from the address bar, where the class could read it on the projector.
     history.replaceState(null, '', '#teacher');
     const source = new EventSource(`class?token=${token}`);
@@ -69,37 +69,37 @@ export function TeacherView(): ReactNode {
     );
     return () => source.close();
   }, []);
-  const address = location.origin + location.pathname;
+  const joinUrl = location.origin + location.pathname;
   return (
     <div className="teacher">
       <section className="teacher-join" aria-label="Join the class">
         <h1>Join the class</h1>
-        <QrCode text={address} />
-        <a href={address} target="_blank" rel="noreferrer">
-          {address.replace(/^http:\/\/|\/$/g, '')}
+        <QrCode text={joinUrl} />
+        <a href={joinUrl} target="_blank" rel="noreferrer">
+          {joinUrl.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
-          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} outside the tour and the levels
+          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} in free play or on another page
         </p>
         {problem !== undefined && <p role="alert">{problem}</p>}
       </section>
       <main>
         <select
           aria-label="Question"
-          onChange={({ target }) => setChosenStep(STEPS.find(({ name }) => name === target.value))}
+          onChange={({ target }) => setChosenLesson(NUMBERED_LESSONS.find(({ name }) => name === target.value))}
         >
           <option value="">Progress of the class (or choose a question)</option>
-          {STEPS.filter(({ question }) => question !== undefined).map(({ name, kind, number, title }) => (
+          {NUMBERED_LESSONS.filter(({ question }) => question !== undefined).map(({ name, kind, number, title }) => (
             <option key={name} value={name}>{`${kind} ${number}: ${title}`}</option>
           ))}
         </select>
-        {chosenStep === undefined ? (
+        {chosenLesson === undefined ? (
           <div className="teacher-progress">
             <Progress kind="Tour" summary={summary} />
             <Progress kind="Level" summary={summary} />
           </div>
         ) : (
-          <Poll key={chosenStep.name} step={chosenStep} summary={summary} />
+          <Poll key={chosenLesson.name} lesson={chosenLesson} summary={summary} />
         )}
       </main>
     </div>
@@ -117,7 +117,7 @@ function QrCode({ text }: { text: string }): ReactNode {
 }
 
 /**
- * Shows a bar for each lesson. For a step of the tour, the bar is the share of the class that is currently at that step. For a
+ * Shows a bar for each lesson. For a tour page, the bar is the share of the class that is currently on that page. For a
  * level, it is the share that has solved the level.
  */
 function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
@@ -130,7 +130,7 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
         {heading} <small>{isTour ? 'here now' : 'solved'}</small>
       </h2>
       <ol>
-        {STEPS.filter((step) => step.kind === kind).map(({ name, number, title }) => (
+        {NUMBERED_LESSONS.filter((lesson) => lesson.kind === kind).map(({ name, number, title }) => (
           <li key={name}>
             <small>{number}</small>
             <span className="grow">{title}</span>
@@ -145,15 +145,15 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
 }
 
 /** Shows the votes on one question. The right answer is not marked until the teacher reveals it. */
-function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNode {
-  const { text, choices, correctKey } = defined(step.question, 'question');
+function Poll({ lesson, summary }: { lesson: NumberedLesson; summary: ClassSummary }): ReactNode {
+  const { text, choices, correctKey } = defined(lesson.question, 'question');
   const [isRevealed, setRevealed] = useState(false);
-  const votes = summary.votes[step.name] ?? {};
+  const votes = summary.votes[lesson.name] ?? {};
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
   return (
     <section className="teacher-poll" aria-label="Votes">
       <small>{`${total} of ${summary.learnerCount} have answered`}</small>
-      <p>{formatText(step.text)}</p>
+      <p>{formatText(lesson.text)}</p>
       <h1>{formatText(text)}</h1>
       <ul>
         {[...choices].map(([key, choice]) => (
@@ -166,12 +166,12 @@ function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNo
           </li>
         ))}
       </ul>
-      <p aria-live="polite">{isRevealed && formatText(step.explanation)}</p>
+      <p aria-live="polite">{isRevealed && formatText(lesson.explanation)}</p>
       <div className="actions">
         <button className="primary" onClick={() => setRevealed(!isRevealed)}>
           {isRevealed ? 'Hide the answer' : 'Reveal the answer'}
         </button>
-        <a className="button" href={`#${step.name}`} target="_blank" rel="noreferrer">
+        <a className="button" href={`#${lesson.name}`} target="_blank" rel="noreferrer">
           Open the cluster
         </a>
       </div>

@@ -4,7 +4,7 @@ import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
 import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
 import { PositionedGroup, Box } from './glyphs.tsx';
 
-/** Draws the request that was most recently sent or responded to, as of `frame`. */
+/** Draws the request whose sending or response is the latest client event up to `frame`. */
 export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
   const events = useMemo(
     () =>

@@ -11,9 +11,9 @@ export interface Ring {
   readonly centers: ReadonlyMap<number, Point>;
 }
 
-/** The area that a text covers. Messages are kept out of it. */
+/** The rectangle that a label covers. Messages are not placed inside it. */
 export interface Area {
-  readonly centre: Point;
+  readonly center: Point;
   readonly halfWidth: number;
   readonly halfHeight: number;
 }
@@ -27,7 +27,7 @@ export interface PlacedMessage extends PendingMessage {
   /** The ids of the other messages on a crowded link, which are hidden and represented by this message. */
   readonly hiddenIds: readonly number[];
   /** The position of the label that counts the hidden messages. */
-  readonly countPoint: Point;
+  readonly hiddenCountPoint: Point;
 }
 
 /** The distance between a message and its entries, which is also the minimum distance between two messages. */
@@ -59,10 +59,10 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
 }
 
 /** Measures the line from one server to another. */
-export function measureLink(ring: Ring, from: number, to: number): { centre: Point; length: number; degrees: number } {
+export function measureLink(ring: Ring, from: number, to: number): { center: Point; length: number; degrees: number } {
   const [[x, y], [u, v]] = [ring.centers.get(from) ?? [0, 0], ring.centers.get(to) ?? [0, 0]];
   const degrees = (Math.atan2(v - y, u - x) * 180) / Math.PI;
-  return { centre: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };
+  return { center: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };
 }
 
 /** Places the label of a server on the outer side of the ring, as far as the picture allows. */
@@ -70,11 +70,11 @@ export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount:
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
   const outwardShift = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;
-  const centre: Point = [
+  const center: Point = [
     Math.max(halfWidth, Math.min(ring.width - halfWidth, x + outwardShift)),
     y + (y > ring.height * 0.56 ? 1 : -1) * (ring.radius + 14 + halfHeight),
   ];
-  return { centre, halfWidth, halfHeight };
+  return { center, halfWidth, halfHeight };
 }
 
 /**
@@ -93,7 +93,7 @@ export function placeMessages(
   const isFree = ([x, y]: Point): boolean =>
     servers.every(([u, v]) => Math.hypot(x - u, y - v) > ring.radius + 8) &&
     labels.every(
-      ({ centre: [u, v], halfWidth, halfHeight }) =>
+      ({ center: [u, v], halfWidth, halfHeight }) =>
         Math.abs(x - u) > halfWidth + 6 || Math.abs(y - v) > halfHeight + 9,
     ) &&
     occupiedPoints.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= MESSAGE_SPACING ** 2);
@@ -133,7 +133,7 @@ export function placeMessages(
         point: locate(offset),
         degrees,
         entryOffsets,
-        countPoint: locate(offset, drawnEntryCount + 1),
+        hiddenCountPoint: locate(offset, drawnEntryCount + 1),
       },
     ];
   });

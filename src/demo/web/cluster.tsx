@@ -16,7 +16,7 @@ import {
 import {
   PositionedGroup,
   Box,
-  Glyph,
+  RpcGlyph,
   type IconName,
   InlineSvg,
   type Selection,
@@ -35,7 +35,7 @@ export interface ClusterProps {
   readonly onSelect: (selection: Selection) => void;
 }
 
-/** Draws the cluster and its legend. With reduced motion, the picture changes only from frame to frame. */
+/** Draws the cluster and its legend. If the user prefers reduced motion, nothing is animated between the frames of the trace. */
 export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
@@ -45,7 +45,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
     ...frame.servers.map((server) => layOutLabel(server, ring).area),
     ...frame.links
       .filter(({ fault }) => fault !== 'cut')
-      .map(({ from, to }) => ({ centre: measureLink(ring, from, to).centre, halfWidth: 18, halfHeight: 7 })),
+      .map(({ from, to }) => ({ center: measureLink(ring, from, to).center, halfWidth: 18, halfHeight: 7 })),
   ];
   const messages = placeMessages(frame.pending, ring, labelAreas, prefersReducedMotion ? undefined : nowMs, messageId);
   return (
@@ -77,26 +77,26 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
 type SelectionProps = Pick<ClusterProps, 'selection' | 'onSelect'>;
 
 /**
- * Returns the props that turn a part of the picture into a button. The button acts on pointer down, because a moving message is
- * no longer under the pointer by the time of pointer up.
+ * Returns the props that turn a server or a message in the picture into a button. The button acts on pointer down, because a
+ * moving message is no longer under the pointer by the time of pointer up.
  */
 function createButtonProps(
-  part: NonNullable<Selection>,
+  item: NonNullable<Selection>,
   { selection, onSelect }: SelectionProps,
 ): SVGProps<SVGGElement> {
-  const isSelected = selection?.kind === part.kind && selection.id === part.id;
+  const isSelected = selection?.kind === item.kind && selection.id === item.id;
   return {
     role: 'button',
     tabIndex: 0,
     'aria-pressed': isSelected,
-    onPointerDown: () => onSelect(part),
+    onPointerDown: () => onSelect(item),
     // Screen readers send a click without a pointer down event. Such a click has a `detail` of 0.
-    onClick: ({ detail }) => detail === 0 && onSelect(part),
+    onClick: ({ detail }) => detail === 0 && onSelect(item),
     onKeyDown: (event) => {
-      // Once a part is selected, the page's own shortcuts handle Enter and Space.
+      // Once an item is selected, the page's own shortcuts handle Enter and Space.
       if (isSelected || (event.key !== 'Enter' && event.key !== ' ')) return;
       event.preventDefault();
-      onSelect(part);
+      onSelect(item);
     },
   };
 }
@@ -111,11 +111,11 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
   const cuts = faults.filter(({ fault }) => fault === 'cut');
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
   const [tail, head] = cuts[0]?.from === a ? [b, a] : [a, b];
-  const { centre, length, degrees } = measureLink(ring, tail, head);
+  const { center, length, degrees } = measureLink(ring, tail, head);
   const halfLength = length / 2 - ring.radius - 12;
   const cutX = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, halfLength - 24);
   return (
-    <PositionedGroup point={centre}>
+    <PositionedGroup point={center}>
       <g transform={`rotate(${degrees})`} strokeWidth={1.7}>
         <Stroke
           d={`M${-halfLength} 0${cuts.length > 0 ? `H${cutX - 7}m14 0` : ''}H${halfLength}`}
@@ -147,7 +147,7 @@ export function findLeader({ servers }: Frame): ServerState | undefined {
 
 /** Returns the icon to show beside the name of a server, if there is one. */
 export function chooseBadge({ status, role }: ServerState): IconName | undefined {
-  if (status !== 'running') return status === 'crashed' ? 'crash' : 'pause';
+  if (status !== 'running') return status === 'crashed' ? 'cross' : 'pause';
   return role === 'leader' ? 'leader' : undefined;
 }
 
@@ -185,7 +185,7 @@ function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs
       <circle className="body" r={ring.radius} />
       <text y={-7} className="big">{`n${id}`}</text>
       <text y={12} className="in-color">{`term ${currentTerm}`}</text>
-      <PositionedGroup point={[area.centre[0] - x, area.centre[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
+      <PositionedGroup point={[area.center[0] - x, area.center[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
         <text x={badge === undefined ? 0 : 11} className="name role halo">
           {roleText.charAt(0).toUpperCase() + roleText.slice(1)}
         </text>
@@ -204,7 +204,7 @@ function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs
 
 /** Draws a message on the right-hand side of its link, pointing at its receiver, with its entries behind it. */
 function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): ReactNode {
-  const { message, status, point, entryOffsets, degrees, hiddenIds, countPoint } = props.placed;
+  const { message, status, point, entryOffsets, degrees, hiddenIds, hiddenCountPoint } = props.placed;
   const { id, name, from, to, term, rpc, kind, entries } = message;
   const tailLength = MESSAGE_SPACING * entryOffsets.length;
   const arrowheadX = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
@@ -217,7 +217,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
           <Stroke d={`M0 0H${-tailLength}`} stroke="var(--c)" strokeWidth={1.5} />
           {status !== 'lost' && <path d={`M${arrowheadX} -4l6 4-6 4z`} fill="var(--c)" />}
           {status === 'held' && <Stroke d={`M${arrowheadX + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
-          {status === 'lost' && <SvgIcon name="crash" at={[arrowheadX + 4, 0]} color="var(--bad)" size={14} />}
+          {status === 'lost' && <SvgIcon name="cross" at={[arrowheadX + 4, 0]} color="var(--bad)" size={14} />}
         </g>
         {entryOffsets.map((offset, i) => (
           <PositionedGroup key={i} point={offset} term={entries[i]?.term ?? 0}>
@@ -227,10 +227,10 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
             </text>
           </PositionedGroup>
         ))}
-        <Glyph rpc={rpc} kind={kind} />
+        <RpcGlyph rpc={rpc} kind={kind} />
       </PositionedGroup>
       {hiddenIds[0] !== undefined && (
-        <PositionedGroup point={countPoint} {...createButtonProps({ kind: 'message', id: hiddenIds[0] }, props)}>
+        <PositionedGroup point={hiddenCountPoint} {...createButtonProps({ kind: 'message', id: hiddenIds[0] }, props)}>
           <title>{`+${hiddenIds.length} more messages on this link`}</title>
           <text className="halo">{`+${hiddenIds.length}`}</text>
         </PositionedGroup>
@@ -249,7 +249,7 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
         .map(([key, message]) => (
           <span key={key}>
             <InlineSvg>
-              <Glyph {...message} />
+              <RpcGlyph {...message} />
             </InlineSvg>
             {getLegendLabel(message)}
           </span>

@@ -20,7 +20,7 @@ export interface PanelProps {
   readonly frame: Frame;
   /** The names of the solved levels. */
   readonly solvedLevels: readonly string[];
-  readonly onDialog: (name: DialogName | undefined) => void;
+  readonly onDialogChange: (name: DialogName | undefined) => void;
 }
 
 /** The levels by chapter, in their order. */
@@ -41,7 +41,7 @@ const KEYBOARD_SHORTCUTS = {
   Space: 'Play or pause.',
   '← →': 'Step back or forward.',
   '[ ]': 'Play slower or faster.',
-  '1 to 9, m': 'Select a server, or the next message. The buttons of the selection show their keys.',
+  '1 to 9, m': 'Select a server, or the next message. The action buttons then show their own shortcuts.',
   u: 'Undo the last move.',
   v: 'Switch between the cluster and the space-time diagram.',
 };
@@ -64,7 +64,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
       ref={showModal}
       className={name}
       aria-label={title}
-      onClose={() => props.onDialog(undefined)}
+      onClose={() => props.onDialogChange(undefined)}
       onClick={({ target, currentTarget }) => {
         if (target === currentTarget || (target instanceof Element && target.closest('a, .close') !== null))
           currentTarget.close();
@@ -73,7 +73,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
       <div className="dialog-title">
         <h2>{title}</h2>
         <button className="quiet close" aria-label="Close">
-          <Icon name="crash" />
+          <Icon name="cross" />
         </button>
       </div>
       <div className="dialog-body">
@@ -88,7 +88,7 @@ function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
     <section key={title}>
       <h2>
         {title}
-        {levels.every(({ broken }) => broken !== undefined) && <small>one rule off</small>}
+        {levels.every(({ broken }) => broken !== undefined) && <small>one Raft rule disabled</small>}
       </h2>
       {levels.map((level) => (
         <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
@@ -109,7 +109,7 @@ function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNo
   const rule = lesson.broken === undefined ? undefined : describeRule(lesson.broken);
   const texts = [
     violation && `**${violation.property} is violated.** ${violation.text}`,
-    'The servers run the code of the real store. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',
+    'The servers run the same code as a real Oxide-KV cluster. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',
     rule && `**Rule off: ${rule.name}** (${rule.section}). ${rule.text}`,
     lesson.extensions?.length === 0 ? '' : 'Extensions of Raft are on. The glossary explains them.',
     ...PROPERTIES.map(describeProperty).map(({ name, section, text }) => `**${name}** (${section}). ${text}`),

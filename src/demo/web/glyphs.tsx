@@ -37,7 +37,7 @@ export function useIsPhone(): boolean {
 
 const ICONS = {
   check: 'M3.5 8.5l3 3 6-7',
-  crash: 'M4 4l8 8M12 4l-8 8',
+  cross: 'M4 4l8 8M12 4l-8 8',
   down: 'M4 6l4 4 4-4',
   play: 'M5 3v10l8-5z',
   pause: 'M5.5 3.5v9M10.5 3.5v9',
@@ -111,7 +111,7 @@ export function EntryBox(props: {
 }
 
 /** Draws the shape that identifies an RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
-export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
+export function RpcGlyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   const isReply = kind !== 'request';
   const colorProps = isReply ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 } : { fill: 'var(--c)' };
   const size = isReply ? 18 : 16;
@@ -128,12 +128,12 @@ export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   return (
     <>
       {shapes[rpc]}
-      {isReply && <SvgIcon name={kind === 'accepted' ? 'check' : 'crash'} color="var(--c)" size={iconSize} />}
+      {isReply && <SvgIcon name={kind === 'accepted' ? 'check' : 'cross'} color="var(--c)" size={iconSize} />}
     </>
   );
 }
 
-/** A small picture in a line of text. Its children draw around the origin, within 11 units. */
+/** A small SVG in a line of text. Its children must stay within 11 units of the origin, which is its centre. */
 export function InlineSvg({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
   return (
     <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={createTermStyle(term)}>

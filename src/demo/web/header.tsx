@@ -7,10 +7,10 @@ import { describeRule } from '../lessons/rules.ts';
 import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 
-export function Header({ scene, view: { violation }, onDialog }: PanelProps): ReactNode {
+export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
   const { broken, extensions = EXTENSIONS } = scene.lesson;
-  const showSafety = (): void => onDialog('safety');
+  const showSafety = (): void => onDialogChange('safety');
   const disabledRule = broken === undefined ? undefined : describeRule(broken);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
   const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
@@ -21,7 +21,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
         <a className={getNavClassName('tour')} href="#tour-1">
           Tour
         </a>
-        <button className={getNavClassName('level')} aria-haspopup="dialog" onClick={() => onDialog('levels')}>
+        <button className={getNavClassName('level')} aria-haspopup="dialog" onClick={() => onDialogChange('levels')}>
           {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
           {levelNumber > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
           <Icon name="down" />
@@ -45,10 +45,10 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
         )}
       </div>
       <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={safetyStatus} onClick={showSafety}>
-        <Icon name={violation ? 'crash' : 'check'} />
+        <Icon name={violation ? 'cross' : 'check'} />
         <span className="roomy">{safetyStatus}</span>
       </button>
-      <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialog('glossary')}>
+      <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialogChange('glossary')}>
         ?
       </button>
       <ThemeButton />
@@ -74,7 +74,7 @@ export function Brand({ caption }: { readonly caption: string }): ReactNode {
 /** Switches between the light and the dark theme. */
 export function ThemeButton(): ReactNode {
   return (
-    <button className="quiet" aria-label="Light or dark" title="Light or dark" onClick={toggleTheme}>
+    <button className="quiet" aria-label="Switch theme" title="Switch theme" onClick={toggleTheme}>
       <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
         <path d="M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6" />
       </svg>

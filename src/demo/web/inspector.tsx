@@ -2,7 +2,7 @@
 import type { ReactNode } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 import { describeRole } from './cluster.tsx';
-import { Glyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
+import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
@@ -98,8 +98,9 @@ function describeSituation(server: ServerState, frame: Frame): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
   if (status === 'crashed')
     return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log. The rest is volatile (Figure 2).';
-  if (status === 'frozen') return 'It takes no steps, and will continue with this state.';
-  if (role === 'preCandidate') return 'It asks whether it could win before it increments its term.';
+  if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
+  if (role === 'preCandidate')
+    return 'Before it increments its term, it asks the others whether it could win an election.';
   if (role === 'candidate')
     return `It has the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority.`;
   if (role === 'follower') {
@@ -110,7 +111,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const replicaCount = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. The entry cannot be marked as committed yet.`;
 }
 
 function MessageDetails(props: { pending: PendingMessage; deliveryPreview: DeliveryPreview | undefined }): ReactNode {
@@ -128,7 +129,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
     <>
       <h2>
         <InlineSvg term={term}>
-          <Glyph {...message} />
+          <RpcGlyph {...message} />
         </InlineSvg>
         {message.name} <small>{`${status === 'inFlight' ? '' : `${status} · `}n${from} → n${to}`}</small>
       </h2>
@@ -141,7 +142,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
           {props.deliveryPreview.checks.map(({ isMet, text }) => (
             <p key={text} className={isMet ? undefined : 'no'}>
               <span role="img" aria-label={isMet ? 'Yes:' : 'No:'}>
-                <Icon name={isMet ? 'check' : 'crash'} />
+                <Icon name={isMet ? 'check' : 'cross'} />
               </span>
               <span>
                 <Prose text={text} />

@@ -1,4 +1,4 @@
-/** The panel beside a failing run of the lab. It shows the lab's findings, and what happens in the current step. */
+/** The panel beside a failing run of the student's Raft node (`oxide-kv lab`). It explains the failure and the current step. */
 import type { ReactNode } from 'react';
 import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';

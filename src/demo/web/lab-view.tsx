@@ -7,7 +7,7 @@ import type { Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
 import { findServer, readHistory } from '../lessons/run-history.ts';
-import type { Story } from '../lessons/story.ts';
+import type { DiagramContent } from '../lessons/story.ts';
 import { useKeys } from './app.tsx';
 import { Cluster } from './cluster.tsx';
 import type { Selection } from './glyphs.tsx';
@@ -16,7 +16,7 @@ import { Inspector } from './inspector.tsx';
 import { LabPanel } from './lab-panel.tsx';
 import { Logs } from './logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
-import { SpaceTime } from './space-time.tsx';
+import { SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 
 /** While the run plays, each step is shown for this much real time. */
@@ -34,7 +34,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
   const trace = useMemo(() => createTrace(failure), [failure]);
   const lastPosition = useMemo(() => findLastPosition(failure), [failure]);
   const [position, setPosition] = useState(lastPosition);
-  const [isDiagram, setDiagram] = useState(true);
+  const [isDiagramShown, setDiagramShown] = useState(true);
   const [wantsToPlay, setPlaying] = useState(false);
   const isPlaying = wantsToPlay && position < lastPosition;
   useEffect(() => {
@@ -56,13 +56,13 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
     ArrowRight: () => goTo(position + 1),
     Home: () => goTo(0),
     End: () => goTo(lastPosition),
-    v: () => setDiagram(!isDiagram),
+    v: () => setDiagramShown(!isDiagramShown),
   });
 
   const frameIndex = findFrameIndex(trace, position * STEP_MS);
   const viewToggle = (
-    <button className="view-toggle" onClick={() => setDiagram(!isDiagram)}>
-      {isDiagram ? 'Show cluster' : 'Diagram'} <kbd aria-hidden="true">v</kbd>
+    <button className="view-toggle" onClick={() => setDiagramShown(!isDiagramShown)}>
+      {isDiagramShown ? 'Show cluster' : 'Diagram'} <kbd aria-hidden="true">v</kbd>
     </button>
   );
   return (
@@ -74,10 +74,10 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
         <ThemeButton />
       </header>
       <LabPanel {...{ failure, position, lastPosition }} onGoTo={goTo} />
-      {isDiagram ? (
+      {isDiagramShown ? (
         <main className="stage wide">
           {viewToggle}
-          <SpaceTime story={createDiagram(failure, trace, position)} />
+          <SpaceTimeDiagram content={createDiagram(failure, trace, position)} />
         </main>
       ) : (
         <ClusterPane {...{ trace, frameIndex, viewToggle }} activeNodeId={failure.steps[position - 1]?.node ?? 1} />
@@ -143,10 +143,10 @@ function ClusterPane(props: {
 
 /**
  * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks only that position and the
- * step that the lab reports as the cause. `buildStory` is not used because it interprets messages, and the student's message
+ * step that the lab reports as the cause. `buildDiagramContent` is not used because it interprets messages, and the student's message
  * format is unknown.
  */
-function createDiagram(failure: LinkedFailure, trace: Trace, position: number): Story {
+function createDiagram(failure: LinkedFailure, trace: Trace, position: number): DiagramContent {
   const { property, definition, steps, cause, index, error } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
   const { deliveries, events } = history;
@@ -154,13 +154,13 @@ function createDiagram(failure: LinkedFailure, trace: Trace, position: number): 
     deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedFrame ?? 0,
     events.at(-DIAGRAM_EVENTS_MAX)?.frameIndex ?? 0,
   );
-  const createMarker = (markedPosition: number, symbol: string, label: string): Story['steps'] => {
+  const createMarker = (markedPosition: number, symbol: string, label: string): DiagramContent['steps'] => {
     const frameIndex = findFrameIndex(trace, markedPosition * STEP_MS);
     const server = findServer(trace, frameIndex, steps[markedPosition - 1]?.node ?? 0);
     return server === undefined || frameIndex < startFrame ? [] : [{ frameIndex, server, symbol, label, text: label }];
   };
   const isEnd = history.trace.length === trace.length;
-  // A run that fails to make progress ends when its time is up, so its last step is not to blame.
+  // A liveness failure is detected by a timeout, so the last step of such a run is not marked as the failing step.
   const isFailingStep = isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
   const appendedEntries = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));

@@ -2,61 +2,58 @@
 import { type ReactNode, useEffect, useRef } from 'react';
 import { FREE_PLAY_NAME } from '../lessons/address.ts';
 import { parseGoals, type Question } from '../lessons/lesson.ts';
-import { isAction, isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
+import { actsOnCluster, isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import type { Story } from '../lessons/story.ts';
+import type { DiagramContent } from '../lessons/story.ts';
 import { TOUR } from '../lessons/tour.ts';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 import { PAUSED_NOTICE } from './player.ts';
 import { formatText, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
-import { StorySteps } from './space-time.tsx';
+import { DiagramSteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
 
-/**
- * Draws the lesson. If a `story` (the space-time diagram's account of the run) is given, its lettered steps replace the lesson's
- * text.
- */
-export function LessonPanel(props: PanelProps & { story: Story | undefined }): ReactNode {
-  const { view, scene, story, solvedLevels } = props;
-  const { isSolved, notice, response, hintCount } = view;
-  const hasStory = story !== undefined;
+/** Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's text. */
+export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
+  const { view, scene, diagram, solvedLevels } = props;
+  const { isSolved, notice, lastOutcome, hintCount } = view;
+  const isDiagramShown = diagram !== undefined;
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // On a wide screen the lesson has its own scrollbar, and new feedback must be scrolled into view.
     const isWide = matchMedia('(min-width: 901px)').matches;
-    if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
+    if (isWide && !isDiagramShown && (notice !== '' || hintCount > 0 || isSolved))
       feedbackRef.current?.scrollIntoView({ block: 'nearest' });
-  }, [notice, hintCount, isSolved, hasStory]);
+  }, [notice, hintCount, isSolved, isDiagramShown]);
   const { kind, lesson } = scene;
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
     isDone || (notice !== '' && notice !== PAUSED_NOTICE) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
   const text = isDone && explanation !== '' ? explanation : lesson.text;
-  const shouldShowQuestion = isSolved ? view.answer !== undefined : !hasStory && !isDone;
-  const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
+  const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
+  const hasTools = !isDiagramShown && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
-        <p className="eyebrow">{describeScene(scene, story)}</p>
-        <h1>{story?.title ?? lesson.title}</h1>
+        <p className="eyebrow">{describeScene(scene, diagram)}</p>
+        <h1>{diagram?.title ?? lesson.title}</h1>
       </hgroup>
-      <div key={String(hasStory)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
-        {hasStory ? (
-          <StorySteps story={story} />
+      <div key={String(isDiagramShown)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
+        {isDiagramShown ? (
+          <DiagramSteps content={diagram} />
         ) : (
           <div className="prose" aria-live="polite">
             <Paragraphs texts={text.split('\n\n')} />
           </div>
         )}
-        {!hasStory && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
+        {!isDiagramShown && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
-          {!hasStory && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, response]} />}
+          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, lastOutcome]} />}
         </div>
-        {kind === 'opening' && !hasStory && <Chapters {...props} />}
+        {kind === 'opening' && !isDiagramShown && <Chapters {...props} />}
       </div>
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && (
@@ -70,9 +67,11 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   );
 }
 
-function describeScene({ kind, lesson }: Scene, story: Story | undefined): string {
-  if (story !== undefined)
-    return story.property === undefined ? 'Space-time diagram' : `Safety check failed · Raft ${story.property.section}`;
+function describeScene({ kind, lesson }: Scene, diagram: DiagramContent | undefined): string {
+  if (diagram !== undefined)
+    return diagram.property === undefined
+      ? 'Space-time diagram'
+      : `Safety check failed · Raft ${diagram.property.section}`;
   if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
   if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
@@ -87,7 +86,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
     <p className="goal">
       <small>
         <b>{isSolved ? 'Solved' : 'Goal'}</b>
-        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · best ${solutionMoveCount}`}`}
+        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · solvable in ${solutionMoveCount}`}`}
       </small>
       {formatText(`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`)}
     </p>
@@ -108,7 +107,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
       <b>{formatText(text)}</b>
       {shownChoices.map(([key, choice]) => (
         <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
-          {isSolved && <Icon name={key === correctKey ? 'check' : 'crash'} />}
+          {isSolved && <Icon name={key === correctKey ? 'check' : 'cross'} />}
           <span>{formatText(choice)}</span>
         </button>
       ))}
@@ -149,7 +148,7 @@ function Chapters(props: PanelProps): ReactNode {
 type LessonButton = readonly [label: string, target: string | (() => unknown)];
 
 /** Returns the buttons of a scene, the main one first. */
-function listButtons({ player, view, scene, onDialog }: PanelProps): readonly LessonButton[] {
+function listButtons({ player, view, scene, onDialogChange }: PanelProps): readonly LessonButton[] {
   const { isSolved, isPlaying, hintCount, moveCount } = view;
   const { kind, name, lesson } = scene;
   const names = (kind === 'tour' ? TOUR : LEVELS).map((each) => each.name);
@@ -157,7 +156,7 @@ function listButtons({ player, view, scene, onDialog }: PanelProps): readonly Le
   const [previous, next] = index === -1 ? [] : [names[index - 1], names[index + 1]];
   const reset: LessonButton = ['Reset', () => player.reset()];
   const undo: LessonButton = ['Undo', () => player.undo()];
-  const share: LessonButton = ['Share', () => onDialog('share')];
+  const share: LessonButton = ['Share', () => onDialogChange('share')];
   const play: LessonButton = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
   const freePlay: LessonButton = ['Free play', FREE_PLAY_NAME];
   if (kind === 'opening') return [['Start the tour', 'tour-1'], freePlay];
@@ -170,14 +169,14 @@ function listButtons({ player, view, scene, onDialog }: PanelProps): readonly Le
       return [forwardButton, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
     if (lesson.question !== undefined && view.answer === undefined) return [['Skip', next ?? FREE_PLAY_NAME], ...back];
-    const command = !isPlaying && moveCount === 0 ? lesson.solution.find(isAction) : undefined;
+    const command = !isPlaying && moveCount === 0 ? lesson.solution.find(actsOnCluster) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
   const nextButton: LessonButton = next === undefined ? freePlay : ['Next level', next];
   if (scene.isRuleRestored === true) return [nextButton, play, reset];
   if (!isSolved) {
     const canRevealMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
-    const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.hint()];
+    const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.showNextHint()];
     return [play, hint, undo, reset, share];
   }
   if (lesson.broken === undefined) return [nextButton, reset, share];

@@ -2,11 +2,11 @@
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { findEntry, hasEntry, isSameEntry } from '../lessons/run-history.ts';
 
-/** One index, or a range of indexes that is folded into a `⋯`. */
+/** A column of the table. It shows one index, or a range of indexes that is collapsed into a `⋯`. */
 export interface Column {
   readonly first: number;
   readonly last: number;
-  readonly isFolded: boolean;
+  readonly isCollapsed: boolean;
 }
 
 /** An entry that a server had a moment ago, and that is now neither in its log nor in its snapshot. */
@@ -25,7 +25,7 @@ export function findLogEnd({ log, snapshot }: ServerState): Pick<LogEntry, 'inde
 }
 
 /** Returns the highest index that the server has compacted out of its log, or 0 if it has compacted nothing. */
-export function findCompactedEnd({ log, snapshot }: ServerState): number {
+export function findCompactedIndex({ log, snapshot }: ServerState): number {
   return log[0] === undefined ? (snapshot?.lastIncludedIndex ?? 0) : log[0].index - 1;
 }
 
@@ -53,7 +53,7 @@ export function findRemovedEntries(trace: Trace, frameIndex: number): readonly R
 }
 
 function lacksEntry(server: ServerState, entry: LogEntry): boolean {
-  return entry.index > findCompactedEnd(server) && !hasEntry(server, entry);
+  return entry.index > findCompactedIndex(server) && !hasEntry(server, entry);
 }
 
 /**
@@ -71,23 +71,23 @@ export function chooseColumns(
       .slice(i + 1)
       .map((b) => a.log.find((entry) => !isSameEntry(entry, findEntry(b, entry.index) ?? entry))?.index ?? 0),
   );
-  const boundaries = servers.flatMap((each) => [findLogEnd(each).index, findCompactedEnd(each), each.commitIndex]);
+  const boundaries = servers.flatMap((each) => [findLogEnd(each).index, findCompactedIndex(each), each.commitIndex]);
   const lastIndex = Math.max(3, ...boundaries, ...markedIndexes);
   const shownIndexes = new Set(
     [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),
   );
   const oldestIndex = Math.min(lastIndex, ...servers.map(({ log }) => log[0]?.index ?? lastIndex));
-  const countFolds = (): number =>
+  const countCollapsedRanges = (): number =>
     [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;
   for (let index = lastIndex; index >= (lastIndex <= capacity ? 1 : oldestIndex); index--) {
-    if (lastIndex > capacity && shownIndexes.size + 1 + countFolds() / 2 > capacity) break;
+    if (lastIndex > capacity && shownIndexes.size + 1 + countCollapsedRanges() / 2 > capacity) break;
     shownIndexes.add(index);
   }
   return [...shownIndexes]
     .toSorted((a, b) => a - b)
     .flatMap((index, i, all) => {
       const first = (all[i - 1] ?? 0) + 1;
-      const column = { first: index, last: index, isFolded: false };
-      return first < index ? [{ first, last: index - 1, isFolded: true }, column] : [column];
+      const column = { first: index, last: index, isCollapsed: false };
+      return first < index ? [{ first, last: index - 1, isCollapsed: true }, column] : [column];
     });
 }

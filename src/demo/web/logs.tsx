@@ -4,7 +4,13 @@ import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.t
 import { findEntry } from '../lessons/run-history.ts';
 import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
 import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
-import { chooseColumns, type Column, findCompactedEnd, findRemovedEntries, type RemovedEntry } from './log-columns.ts';
+import {
+  chooseColumns,
+  type Column,
+  findCompactedIndex,
+  findRemovedEntries,
+  type RemovedEntry,
+} from './log-columns.ts';
 import { findSplitVote, Votes } from './votes.tsx';
 
 export interface LogsProps {
@@ -12,14 +18,14 @@ export interface LogsProps {
   readonly frameIndex: number;
   readonly selection: Selection;
   readonly onSelect: (selection: Selection) => void;
-  /** Whether long logs are initially shown in full. By default they are folded. */
-  readonly isInitiallyUnfolded?: boolean;
+  /** Whether long logs are initially shown in full. By default they are collapsed. */
+  readonly isInitiallyExpanded?: boolean;
 }
 
 /** Draws the logs, and the votes below them during a split vote. */
 export function Logs(props: LogsProps): ReactNode {
-  const { trace, frameIndex, selection, onSelect, isInitiallyUnfolded = false } = props;
-  const [isUnfolded, setUnfolded] = useState(isInitiallyUnfolded);
+  const { trace, frameIndex, selection, onSelect, isInitiallyExpanded = false } = props;
+  const [isExpanded, setExpanded] = useState(isInitiallyExpanded);
   const capacity = useIsPhone() ? 6 : 7;
   const frame = trace[frameIndex];
   // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency needed.
@@ -33,8 +39,8 @@ export function Logs(props: LogsProps): ReactNode {
   const selectedMessage = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
-  // Folded logs still show where the removed entries of each server begin.
-  const markedEntries = isUnfolded
+  // Collapsed logs still show where the removed entries of each server begin.
+  const markedEntries = isExpanded
     ? [...removedEntries, ...servers.flatMap(({ log }) => log)]
     : removedEntries.filter(
         ({ server }, i) => server !== removedEntries[i - 1]?.server || i === removedEntries.length - 1,
@@ -51,10 +57,10 @@ export function Logs(props: LogsProps): ReactNode {
       </h2>
       <div className="logs-scroll">
         <table
-          className={`logs ${sizeClass} ${columns.length > 3 ? 'long' : ''} ${isUnfolded ? 'unfolded' : ''}`}
+          className={`logs ${sizeClass} ${columns.length > 3 ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
-          <Heading columns={columns} onUnfold={() => setUnfolded(true)} />
+          <Heading columns={columns} onUnfold={() => setExpanded(true)} />
           <tbody>
             {servers.map((server) => (
               <Row
@@ -68,26 +74,26 @@ export function Logs(props: LogsProps): ReactNode {
           </tbody>
         </table>
       </div>
-      {isUnfolded && (
-        <button className="quiet logs-fold" onClick={() => setUnfolded(false)}>
-          Fold the logs
+      {isExpanded && (
+        <button className="quiet logs-fold" onClick={() => setExpanded(false)}>
+          Collapse the logs
         </button>
       )}
       <RemovalNote removedEntries={removedEntries} />
-      {ballots.length > 0 && <Votes ballots={ballots} servers={servers} />}
+      {ballots.length > 0 && <Votes tallies={ballots} servers={servers} />}
     </>
   );
 }
 
-function Heading({ columns, onUnfold }: { columns: readonly Column[]; onUnfold: () => void }): ReactNode {
+function Heading({ columns, onUnfold: onExpand }: { columns: readonly Column[]; onUnfold: () => void }): ReactNode {
   return (
     <thead>
       <tr>
         <th>index</th>
-        {columns.map(({ first, last, isFolded }) => (
-          <th key={first} className={isFolded ? 'fold' : 'index'}>
-            {isFolded ? (
-              <button aria-label={`Show indexes ${first} to ${last}`} onClick={onUnfold}>
+        {columns.map(({ first, last, isCollapsed }) => (
+          <th key={first} className={isCollapsed ? 'fold' : 'index'}>
+            {isCollapsed ? (
+              <button aria-label={`Show indexes ${first} to ${last}`} onClick={onExpand}>
                 ⋯
               </button>
             ) : (
@@ -122,8 +128,8 @@ function Row(props: RowProps): ReactNode {
   const { server, columns, leader, isSelected, onSelect } = props;
   const { id, status, commitIndex, snapshot } = server;
   const badge = chooseBadge(server);
-  const compactedEnd = findCompactedEnd(server);
-  const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
+  const compactedIndex = findCompactedIndex(server);
+  const compactedCount = columns.filter(({ last }) => last <= compactedIndex).length;
   const progress = leader?.progress.find((each) => each.id === id);
   const getCommitClass = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
   return (
@@ -139,9 +145,9 @@ function Row(props: RowProps): ReactNode {
         </button>
       </th>
       {compactedCount > 0 && (
-        <td colSpan={compactedCount} className={getCommitClass(compactedEnd)} data-snapshot={compactedEnd}>
+        <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex}>
           <Entry
-            entry={{ index: compactedEnd, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
+            entry={{ index: compactedIndex, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
             className="snapshot committed"
             remark="It replaces the log up to here."
           />
@@ -164,7 +170,7 @@ function Row(props: RowProps): ReactNode {
 function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { column: Column }): ReactNode {
   const index = column.first;
   const entry = findEntry(server, index);
-  if (column.isFolded) return entry && <div className="folded">⋯</div>;
+  if (column.isCollapsed) return entry && <div className="folded">⋯</div>;
   const removedEntry = removedEntries.find((each) => each.index === index);
   const outlineClass = incomingEntries.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex;
@@ -176,7 +182,7 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
         <Entry
           entry={entry}
           className={`${isCommitted ? 'committed' : 'uncommitted'} ${outlineClass}`}
-          remark={`n${server.id} ${isCommitted ? 'knows' : 'does not know'} it to be committed.`}
+          remark={`n${server.id} ${isCommitted ? 'knows' : 'does not know'} that this entry is committed.`}
         />
       )}
       {removedEntry !== undefined && (

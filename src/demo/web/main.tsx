@@ -4,7 +4,7 @@ import { defined } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isFailureFragment, parseFailureFragment } from '../lab/failure-link.ts';
 import { App, Placeholder } from './app.tsx';
-import { isTeacherAddress, TeacherView } from './classroom.tsx';
+import { isTeacherUrl, TeacherView } from './classroom.tsx';
 import { LabView } from './lab-view.tsx';
 import { Player } from './player.ts';
 
@@ -22,8 +22,8 @@ function readFragment(): string {
   return fragment || (rootElement.getAttribute('data-address') ?? '');
 }
 
-function openAddress(): void {
-  if (isTeacherAddress()) {
+function openCurrentUrl(): void {
+  if (isTeacherUrl()) {
     player.setPlaying(false);
     root.render(<TeacherView />);
     return;
@@ -39,7 +39,7 @@ async function openFailure(fragment: string): Promise<void> {
   player.setPlaying(false);
   const content = await parseFailureFragment(fragment).then(
     (failure) => <LabView key={fragment} failure={failure} />,
-    (error: unknown) => <Placeholder failure={getErrorMessage(error)} />,
+    (error: unknown) => <Placeholder errorMessage={getErrorMessage(error)} />,
   );
   if (fragment === readFragment()) root.render(content);
 }
@@ -61,5 +61,5 @@ player.subscribe(() => {
 });
 for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel'])
   addEventListener(event, () => player.resetIdleTimer(), { passive: true });
-addEventListener('hashchange', openAddress);
-openAddress();
+addEventListener('hashchange', openCurrentUrl);
+openCurrentUrl();

@@ -17,7 +17,7 @@ channel.port1.addEventListener('message', () => {
 });
 channel.port1.start();
 
-/** Uses a message channel, since browsers delay timers by some milliseconds. */
+/** Replaces `setImmediate` of `node:timers`. It uses a message channel, because browsers delay timers by a few milliseconds. */
 export function setImmediate(callback: () => void): void {
   pendingCallbacks.push(callback);
   channel.port2.postMessage(undefined);

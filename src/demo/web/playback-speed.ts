@@ -2,15 +2,15 @@
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 
 /**
- * A speed is the ratio of virtual time to real time. The speed that the student chooses applies while only heartbeats are in
- * flight. The factors below multiply it while no message is in flight, and while the cluster is quiet as well.
+ * A speed is the ratio of virtual time to real time. The speed that the student chooses is a base value. It is multiplied by
+ * `EMPTY_NETWORK_FACTOR` while no message is in flight, or by `QUIET_FACTOR` if the cluster is also quiet (see `QUIET_AFTER_MS`).
  */
 export const DEFAULT_SPEED = 0.02;
 const EMPTY_NETWORK_FACTOR = 6;
 const QUIET_FACTOR = 20;
 /** At the default speed, any message other than a heartbeat takes this much real time to cross its link. */
 const FLIGHT_MS = 700;
-/** Playback speeds up once there have been only heartbeats for this much virtual time. */
+/** The cluster counts as quiet, and playback speeds up, once there have been only heartbeats for this much virtual time. */
 const QUIET_AFTER_MS = 120;
 
 /** Returns the index of the last frame at or before `atMs`, or 0 if there is none. */

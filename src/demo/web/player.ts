@@ -12,15 +12,15 @@ import { isLevel } from '../lessons/level.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { getPauseText, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
-import { parseMove, Run, EVENT_MARGIN_MS } from './run.ts';
+import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
-  MOVES_MAX,
-  parseAddress,
+  COMMANDS_MAX,
+  parseUrlFragment,
   type Playthrough,
   RUN_MS_MAX,
   RUN_SEPARATOR,
   type Scene,
-  switchRuleOn,
+  restoreDisabledRule,
 } from './scene.ts';
 import { isAllowed } from './tools.ts';
 
@@ -40,17 +40,18 @@ export interface PlayerView {
   readonly isPlaying: boolean;
   readonly isBusy: boolean;
   readonly isSolved: boolean;
-  /** Whether the student made the moves, as opposed to opening a link that contains them. */
+  /** Whether the student ran the commands, as opposed to opening a link that contains them. */
   readonly isOwnRun: boolean;
+  /** The number of moves so far. A move is a command that the student has run, such as a crash or a write. */
   readonly moveCount: number;
   /** The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one more. */
   readonly hintCount: number;
   /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
-  /** Says why time has stopped or why a move was rejected, or gives the level's feedback on the moves so far. */
+  /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
   /** The outcome of the student's latest client request or membership change. */
-  readonly response: string;
+  readonly lastOutcome: string;
 }
 
 /** The page pauses after this much real time without input. */
@@ -64,19 +65,22 @@ export const PAUSED_NOTICE = 'Time is paused. Let it run to see what follows.';
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as at most this much real time. */
 const TICK_MS_MAX = 100;
-/** Playback recomputes its speed after this much virtual time, which is less than the delay of any message. */
+/**
+ * Playback advances in slices of this much virtual time, and recomputes its speed after each. A slice is shorter than any message
+ * delay.
+ */
 const SLICE_MS = 1.5;
 const SPEED_MIN = DEFAULT_SPEED / 8;
 /** A single step simulates at most this much virtual time while it looks for a notable frame. */
 const STEP_MS_MAX = 1000;
-const EMPTY_PLAYTHROUGH: Playthrough = { moves: [], endMs: 0 };
+const EMPTY_PLAYTHROUGH: Playthrough = { commands: [], endMs: 0 };
 const NO_SCENE = { scene: undefined, trace: [], violation: undefined } as const;
 const INITIAL_RUN_STATE = {
   isSolved: false,
   isOwnRun: true,
   isPlaying: false,
   notice: '',
-  response: '',
+  lastOutcome: '',
 } as const;
 
 export class Player {
@@ -100,7 +104,7 @@ export class Player {
    * The actions of a tour page that are still to be played, and the virtual time at which the current action (`actions[0]`)
    * began.
    */
-  #script: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
+  #tourScript: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
   #idleMs = 0;
 
   /** Calls the listener after each change of {@link view}. Returns a function that unsubscribes it. */
@@ -114,7 +118,7 @@ export class Player {
     this.#loadController.abort(new OxideError('closed', 'Another page was opened'));
     return this.#enqueue(async () => {
       try {
-        const { scene, sharedPlaythrough } = await parseAddress(fragment);
+        const { scene, sharedPlaythrough } = await parseUrlFragment(fragment);
         const isPlaying = canAutoplay && sharedPlaythrough === undefined && scene.lesson.isRunning === true;
         const isOwnRun = sharedPlaythrough === undefined;
         await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH, {
@@ -135,8 +139,8 @@ export class Player {
    * hints are kept, and so is the prediction, except on a tour page.
    */
   reset(): Promise<void> {
-    return this.#withRun(async (_, { address }) => {
-      const { scene, sharedPlaythrough } = await parseAddress(address);
+    return this.#withRun(async (_, { urlFragment }) => {
+      const { scene, sharedPlaythrough } = await parseUrlFragment(urlFragment);
       await this.#load(
         scene,
         sharedPlaythrough ?? EMPTY_PLAYTHROUGH,
@@ -146,56 +150,60 @@ export class Player {
   }
 
   /** Executes a command at the moment that is shown. If that moment is in the past, the rest of the run is discarded. */
-  move(command: string): Promise<void> {
+  runCommand(command: string): Promise<void> {
     return this.#withRun(async (currentRun, scene) => {
-      const action = parseMove(command);
+      const action = parseStudentCommand(command);
       const { nowMs, isPlaying } = this.view;
       if (!isAllowed(scene, this.view.isSolved, command))
-        throw new OxideError('bad_request', 'That command is not among the tools here');
-      if (nowMs < currentRun.startMs) {
-        this.#update({ nowMs: currentRun.startMs });
-        throw new OxideError('bad_request', 'That moment is part of the setup. You can act from here on');
+        throw new OxideError('bad_request', 'That command is not available in this lesson');
+      if (nowMs < currentRun.preludeEndMs) {
+        this.#update({ nowMs: currentRun.preludeEndMs });
+        throw new OxideError(
+          'bad_request',
+          'You cannot act during the setup of the lesson. Time has moved to the end of the setup',
+        );
       }
-      const moves = currentRun.moves.filter(({ atMs }) => atMs <= nowMs);
-      if (moves.length >= MOVES_MAX) throw new OxideError('too_large', 'This run is full. Reset it to go on');
-      const run = nowMs < currentRun.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : currentRun;
-      this.#update({ response: '' });
+      const commands = currentRun.commands.filter(({ atMs }) => atMs <= nowMs);
+      if (commands.length >= COMMANDS_MAX)
+        throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');
+      const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
+      this.#update({ lastOutcome: '' });
       await this.#perform(run, action);
       this.#showLatestState(run, { isPlaying, notice: isPlaying ? '' : PAUSED_NOTICE });
     });
   }
 
   undo(): Promise<void> {
-    return this.#withRun(async ({ moves }, scene) => {
-      const lastMove = moves.at(-1);
+    return this.#withRun(async ({ commands }, scene) => {
+      const lastMove = commands.at(-1);
       if (lastMove === undefined) throw new OxideError('bad_request', 'There is no move to undo');
-      const playthrough = { moves: moves.slice(0, -1), endMs: lastMove.atMs };
+      const playthrough = { commands: commands.slice(0, -1), endMs: lastMove.atMs };
       await this.#load(scene, playthrough, { notice: `Undone: \`${lastMove.text}\`` });
     });
   }
 
-  /** Records a prediction. A page of the tour then plays its solution, which shows the answer. */
+  /** Records the student's prediction. On a tour page, it then plays the page's script, which reveals the correct answer. */
   predict(answer: string | undefined): Promise<void> {
     return this.#withRun((run, { kind, lesson }) => {
-      if (this.view.answer !== undefined || this.view.isSolved || this.#script !== undefined) return;
+      if (this.view.answer !== undefined || this.view.isSolved || this.#tourScript !== undefined) return;
       if (kind !== 'tour') return this.#update({ answer });
-      this.#script = { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
+      this.#tourScript = { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
       this.#showLatestState(run, { answer, isPlaying: true });
     });
   }
 
   /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */
-  hint(): Promise<void> {
+  showNextHint(): Promise<void> {
     return this.#withRun(async (_, scene) => {
       const { hints, solution } = scene.lesson;
       const hintCount = this.view.hintCount + 1;
       if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
-      const run = await this.#load((await parseAddress(scene.address)).scene, EMPTY_PLAYTHROUGH, {
+      const run = await this.#load((await parseUrlFragment(scene.urlFragment)).scene, EMPTY_PLAYTHROUGH, {
         hintCount,
       });
       const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
-        if (hasMetGoals() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
+        if (hasMetGoals() || (action.kind !== 'runFor' && run.commands.length >= hintCount - hints.length)) break;
         if (action.kind !== 'runFor') await this.#perform(run, action);
         else
           await run.advance(
@@ -203,7 +211,7 @@ export class Player {
             () => hasMetGoals() || (action.until !== undefined && run.executor.isConditionMet(action.until)),
           );
       }
-      const moves = run.moves.map(({ text }) => `\`${text}\``).join(', ');
+      const moves = run.commands.map(({ text }) => `\`${text}\``).join(', ');
       this.#showLatestState(run, { notice: `The solution begins: ${moves}.` });
     });
   }
@@ -213,14 +221,14 @@ export class Player {
    * changes the run.
    */
   replayWithRuleOn(): Promise<void> {
-    return this.#withRun(async ({ moves, nowMs, executor }, scene) => {
+    return this.#withRun(async ({ commands, nowMs, executor }, scene) => {
       if (!isLevel(scene.lesson)) return;
-      const ruleEffect = await findRuleEffect(scene.lesson, moves, executor);
+      const ruleEffect = await findRuleEffect(scene.lesson, commands, executor);
       const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + EVENT_MARGIN_MS;
       const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
-      await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
-      // If the student made a move while playback was paused at this event, the move comes `EVENT_MARGIN_MS` after the event. The
-      // view stops halfway between the two, because the move would hide what the notice describes.
+      await this.#load(restoreDisabledRule(scene), { commands, endMs }, { notice, isOwnRun: false });
+      // The student may have made a move `EVENT_MARGIN_MS` after the event that the notice describes, and that move would hide
+      // the event's effect. The view therefore stops halfway between the event and the move.
       if (ruleEffect !== undefined)
         this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
     });
@@ -229,9 +237,9 @@ export class Player {
   /** Returns the fragment of a link that opens this scene with this run, or undefined if the run cannot be shared. */
   async share(): Promise<string | undefined> {
     let fragment: string | undefined;
-    await this.#withRun(async ({ executor }, { address, recording }) => {
+    await this.#withRun(async ({ executor }, { urlFragment, recording }) => {
       const text = await executor.time.share();
-      fragment = recording === undefined ? `${address}${RUN_SEPARATOR}${text}` : text;
+      fragment = recording === undefined ? `${urlFragment}${RUN_SEPARATOR}${text}` : text;
     });
     return fragment;
   }
@@ -258,7 +266,7 @@ export class Player {
     this.#update({ isPlaying: false, nowMs: Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs)) });
   }
 
-  /** Goes to the next or the previous frame in which something other than heartbeats happens. */
+  /** Steps to the next or the previous frame that contains more than routine heartbeats. */
   step(direction: -1 | 1): Promise<void> {
     return this.#withRun(async (run, scene) => {
       const { nowMs, endMs } = this.view;
@@ -304,15 +312,18 @@ export class Player {
     await this.#enqueue(() => this.#closeRun());
   }
 
-  /** Advances by `ms`. In the recorded past this only moves the view, and at the end of the run it continues the simulation. */
+  /**
+   * Advances by `ms`. If the view has been rewound, this only moves the view through the recorded trace. Otherwise it continues
+   * the simulation.
+   */
   async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
     const { nowMs, endMs, isSolved } = this.view;
     if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
     if (nowMs + STEP_MS_MAX >= RUN_MS_MAX)
-      return this.#update({ isPlaying: false, notice: 'This run is full. Reset it to go on.' });
-    if (scene.kind === 'tour' && !isSolved) return await this.#advanceScript(run, scene, ms);
+      return this.#update({ isPlaying: false, notice: 'This run has reached its time limit. Reset it to continue.' });
+    if (scene.kind === 'tour' && !isSolved) return await this.#advanceTourScript(run, scene, ms);
     if (isLevel(scene.lesson) && !isSolved)
-      this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.moves);
+      this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     let reason: string | undefined;
     await run.advance(ms, () => {
       reason ??= this.#findPauseReason?.();
@@ -324,29 +335,29 @@ export class Player {
     );
   }
 
-  async #advanceScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
-    if (this.#script === undefined && lesson.question !== undefined)
+  async #advanceTourScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
+    if (this.#tourScript === undefined && lesson.question !== undefined)
       return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
-    this.#script ??= { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
-    const [action, ...actions] = this.#script.actions;
+    this.#tourScript ??= { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
+    const [action, ...actions] = this.#tourScript.actions;
     if (action?.kind === 'runFor') {
-      const remainingMs = this.#script.startMs + action.ms - run.nowMs;
+      const remainingMs = this.#tourScript.startMs + action.ms - run.nowMs;
       const isDone = await run.advance(
         Math.min(ms, remainingMs),
         () => action.until !== undefined && run.executor.isConditionMet(action.until),
       );
       if (!isDone && remainingMs > ms) return this.#showLatestState(run);
     } else if (action !== undefined) await this.#perform(run, action);
-    this.#script = { actions, startMs: run.nowMs };
+    this.#tourScript = { actions, startMs: run.nowMs };
     this.#showLatestState(run);
   }
 
   async #perform(run: Run, action: Action): Promise<void> {
-    const { result } = await run.move(action);
+    const { result } = await run.runCommand(action);
     this.#findPauseReason = undefined;
     if (action.kind !== 'request' && action.kind !== 'change') return;
     const showOutcome = (outcome: string): void => {
-      if (this.#run === run) this.#update({ response: `\`${formatAction(action)}\` → ${outcome}` });
+      if (this.#run === run) this.#update({ lastOutcome: `\`${formatAction(action)}\` → ${outcome}` });
     };
     showOutcome(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
     void describeOutcome(result).then((outcome) =>
@@ -355,9 +366,9 @@ export class Player {
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
-  #describePause({ executor, moves }: Run, { lesson }: Scene, reason: string): string {
-    if (!isLevel(lesson) || this.view.isSolved || moves.length === 0) return reason;
-    return getPauseText(lesson, executor, moves, reason);
+  #describePause({ executor, commands }: Run, { lesson }: Scene, reason: string): string {
+    if (!isLevel(lesson) || this.view.isSolved || commands.length === 0) return reason;
+    return getPauseText(lesson, executor, commands, reason);
   }
 
   #meetsGoals({ executor }: Run, { lesson }: Scene): boolean {
@@ -370,7 +381,7 @@ export class Player {
     const { scene } = view;
     if (scene === undefined) return;
     const { solution, question } = scene.lesson;
-    const isTourDone = this.#script?.actions.length === 0 || (solution.length === 0 && question === undefined);
+    const isTourDone = this.#tourScript?.actions.length === 0 || (solution.length === 0 && question === undefined);
     const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
     const violation = run.executor.time.violation();
     const shouldPause = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
@@ -385,7 +396,7 @@ export class Player {
       isSolved,
       isPlaying,
       notice,
-      moveCount: run.moves.length,
+      moveCount: run.commands.length,
     });
   }
 
@@ -395,8 +406,8 @@ export class Player {
     this.#loadController = loadController;
     const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
     const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
-    // The first prelude (the lesson's setup script) is slow, since the simulator is not JIT-compiled yet. While it runs, the
-    // start page already shows the servers starting.
+    // The first scene is slow to set up, because the simulator is not JIT-compiled yet. Meanwhile, the start page shows a preview
+    // of the servers starting.
     const showPreview = (trace: Trace): void => {
       if (scene.kind === 'opening' && this.view.scene === undefined)
         this.#update({ ...INITIAL_RUN_STATE, scene, trace });
@@ -407,9 +418,10 @@ export class Player {
     await this.#closeRun();
     this.#run = run;
     this.resetIdleTimer();
-    // On a tour page, only the page's script makes moves. A playthrough that goes beyond the prelude has therefore already played
-    // that script.
-    this.#script = scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], startMs: 0 } : undefined;
+    // On a tour page, only the page's script makes moves. If the playthrough extends beyond the setup, the script has already
+    // been played.
+    this.#tourScript =
+      scene.kind === 'tour' && playthrough.endMs > run.preludeEndMs ? { actions: [], startMs: 0 } : undefined;
     this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;
   }

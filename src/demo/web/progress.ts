@@ -7,7 +7,7 @@ const fallbackStorage = new Map<string, string>();
  * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values are kept in
  * memory until the page is closed.
  */
-export function syncStoredValue(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
+export function getOrSetStoredValue(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
   try {
     if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);
     return fallbackStorage.get(name) ?? localStorage.getItem(`oxide-kv.${name}`) ?? undefined;
@@ -19,13 +19,13 @@ export function syncStoredValue(name: 'progress' | 'learner' | 'teacher', value?
 
 /** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
 export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): ProgressReport {
-  const storedReport = parseReport(new URLSearchParams(syncStoredValue('progress')));
+  const storedReport = parseReport(new URLSearchParams(getOrSetStoredValue('progress')));
   const solved = new Set(storedReport?.solvedLessons);
   const answers = new Map(storedReport?.answers);
   if (isSolved) solved.add(lessonName);
   // Only the first prediction counts, since afterwards the student knows the correct answer.
   if (answer !== undefined && !answers.has(lessonName)) answers.set(lessonName, answer);
   const report = { currentLesson: lessonName, solvedLessons: [...solved], answers };
-  syncStoredValue('progress', encodeReport(report));
+  getOrSetStoredValue('progress', encodeReport(report));
   return report;
 }

@@ -4,7 +4,7 @@ import { createTermStyle } from './glyphs.tsx';
 
 const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b)/;
 
-/** Draws a text inline, with `code`, **bold**, and "term 3" in the colour of that term. */
+/** Renders a text inline. It formats `code` and **bold**, and shows a phrase such as "term 3" in the colour of that Raft term. */
 export function Prose({ text }: { readonly text: string }): ReactNode {
   return formatText(text);
 }
@@ -23,7 +23,7 @@ export function formatText(text: string): ReactNode {
   });
 }
 
-/** Draws one paragraph for each text, and leaves out those that are empty or absent. */
+/** Renders one paragraph for each text, and skips texts that are empty or undefined. */
 export function Paragraphs({ texts }: { readonly texts: readonly (string | undefined)[] }): ReactNode {
   return texts.map((text = '', i) => text !== '' && <p key={i}>{formatText(text)}</p>);
 }

@@ -1,8 +1,8 @@
 /**
- * One simulated cluster that plays a scene. A move is a command by which the student changes the run, such as `crash n1`.
+ * A run is one simulated cluster that plays a scene. The student changes the run with commands such as `crash n1`.
  *
- * Undoing a move, making a move in the past and opening a shared link all start a new run and replay the moves. Replaying also
- * restores the clients that were waiting for a response.
+ * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays the
+ * commands. Replaying also restores the clients that were waiting for a response.
  */
 import { OxideError } from '../../lib/errors.ts';
 import { mutantRegistry } from '../../sim/mutants/index.ts';
@@ -17,30 +17,34 @@ import { startLesson } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /**
- * A run that pauses at an event advances this much further. Otherwise, rounding could place a move before that event when the
- * move is replayed.
+ * When a run pauses at an event, it advances this much further. Otherwise, a command given during the pause could be replayed
+ * before that event, because times are rounded.
  */
 export const EVENT_MARGIN_MS = 0.001;
 /** A replay checks whether it was aborted each time this much virtual time has passed. */
 const REPLAY_SLICE_MS = 250;
 
 /** Parses a command that changes the run. @throws OxideError for any other text */
-export function parseMove(text: string): Action {
+export function parseStudentCommand(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
-  if (isReadOnly(parsed.action)) throw new OxideError('bad_request', 'Use the timeline to control time');
+  if (isReadOnly(parsed.action))
+    throw new OxideError(
+      'bad_request',
+      'Only commands that change the cluster are allowed here. Use the timeline to control time',
+    );
   return parsed.action;
 }
 
 export class Run {
   readonly executor: Executor;
-  /** The moves that took effect, oldest first. */
-  moves: readonly TimedCommand[] = [];
+  /** The student's commands that took effect, oldest first. */
+  commands: readonly TimedCommand[] = [];
   /**
-   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot make moves
-   * in them.
+   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot run
+   * commands at those moments.
    */
-  startMs = 0;
+  preludeEndMs = 0;
   readonly #cluster: VirtualCluster;
 
   private constructor(cluster: VirtualCluster) {
@@ -49,17 +53,17 @@ export class Run {
   }
 
   /**
-   * Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason if the signal is aborted. Before
-   * each line of the prelude, `onPrelude` is called with the trace so far.
+   * Plays the prelude of a scene, and then the commands of `playthrough`. Rejects with the signal's reason if the signal is
+   * aborted. Before each line of the prelude, `onPreludeLine` is called with the trace so far.
    */
   static async start(
     scene: Scene,
     playthrough: Playthrough,
     signal: AbortSignal,
-    onPrelude: (trace: Trace) => void,
+    onPreludeLine: (trace: Trace) => void,
   ): Promise<Run> {
     const setup = { engine: 'memory', ...scene.lesson } as const;
-    // Both a prelude and a recording start the servers themselves, so `isForReplay` avoids starting them twice.
+    // `isForReplay` creates the cluster without starting its servers, because the prelude or the recording starts them.
     const run = new Run(
       await VirtualCluster.start({
         ...setup,
@@ -72,7 +76,7 @@ export class Run {
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
     try {
-      await run.#replay(scene, playthrough, signal, onPrelude);
+      await run.#replay(scene, playthrough, signal, onPreludeLine);
       signal.throwIfAborted();
       return run;
     } catch (error) {
@@ -88,13 +92,13 @@ export class Run {
   }
 
   /**
-   * Executes a move. Its response may arrive later.
-   * @throws OxideError if the move is impossible
+   * Executes a student's command. The response to the command may arrive later.
+   * @throws OxideError if the command is not possible in the current state
    */
-  async move(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
+  async runCommand(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
     const { result: pendingResult } = await this.executor.begin(action);
     await waitForNextLine(action, pendingResult);
-    this.moves = [...this.moves, ...this.executor.time.commands().slice(-1)];
+    this.commands = [...this.commands, ...this.executor.time.commands().slice(-1)];
     return { result: pendingResult };
   }
 
@@ -114,17 +118,17 @@ export class Run {
     { lesson, recording }: Scene,
     playthrough: Playthrough,
     signal: AbortSignal,
-    onPrelude: (trace: Trace) => void,
+    onPreludeLine: (trace: Trace) => void,
   ): Promise<void> {
     if (recording === undefined) {
       await startLesson(lesson, this.executor, (action, executor) => {
         signal.throwIfAborted();
-        onPrelude(executor.time.trace());
+        onPreludeLine(executor.time.trace());
         return performAction(action, executor);
       });
-      this.startMs = this.nowMs;
+      this.preludeEndMs = this.nowMs;
     } else {
-      const atMs = Math.min(recording.position.atMs, playthrough.moves[0]?.atMs ?? playthrough.endMs);
+      const atMs = Math.min(recording.position.atMs, playthrough.commands[0]?.atMs ?? playthrough.endMs);
       const actions = recording.actions.filter((each) => each.position.atMs <= atMs);
       const hash = atMs === recording.position.atMs ? recording.position.hash : '';
       await this.#cluster.playSharedRun({
@@ -138,12 +142,12 @@ export class Run {
         await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
       signal.throwIfAborted();
     };
-    for (const { atMs, text } of playthrough.moves) {
-      const action = parseMove(text);
+    for (const { atMs, text } of playthrough.commands) {
+      const action = parseStudentCommand(text);
       await advanceTo(atMs);
-      // A link also contains the moves that were rejected, and a move may be impossible once the broken Raft rule
-      // is restored.
-      await this.move(action).catch((error: unknown) => {
+      // A replayed command may fail. A link also contains the commands that were rejected, and a command may become impossible
+      // once the disabled Raft rule is enabled again.
+      await this.runCommand(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });
     }

@@ -6,22 +6,22 @@ import type { ReactNode, SVGProps } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
 import { findEntry, findServer } from '../lessons/run-history.ts';
 import { formatServers } from '../lessons/story-steps.ts';
-import { STEP_LETTERS, type Story } from '../lessons/story.ts';
-import { PositionedGroup, Box, EntryBox, Glyph, type Point, SvgIcon, createTermStyle } from './glyphs.tsx';
+import { STEP_LETTERS, type DiagramContent } from '../lessons/story.ts';
+import { PositionedGroup, Box, EntryBox, RpcGlyph, type Point, SvgIcon, createTermStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** The layout and the geometry that all parts of the diagram share. */
-export interface Canvas extends Layout {
-  readonly story: Story;
+export interface DiagramGeometry extends Layout {
+  readonly content: DiagramContent;
   readonly isPhone: boolean;
   /** The distance between two lanes. */
   readonly laneSpacing: number;
   /** The log indexes that are shown, and the length of one log cell on the time axis. */
-  readonly indexes: readonly number[];
+  readonly logIndexes: readonly number[];
   readonly cellLength: number;
   readonly bottomRight: Point;
-  /** Returns the point on a server's lane at a time, shifted by `laneOffset` towards the next lane. */
-  readonly toPoint: (serverId: number | undefined, time: number, laneOffset?: number) => Point;
+  /** Returns the point on a server's lane at a `position` on the time axis, shifted by `laneOffset` towards the next lane. */
+  readonly toPoint: (serverId: number | undefined, position: number, laneOffset?: number) => Point;
 }
 
 /** A rectangle between two opposite corners. */
@@ -38,39 +38,39 @@ function Label({ at, ...rest }: SVGProps<SVGTextElement> & { at: Point }): React
   return <text x={at[0]} y={at[1]} {...rest} />;
 }
 
-/** The shape of a message, in the size that fits on an arrow. */
+/** Draws the symbol of a message, scaled down to fit on an arrow. */
 export function SmallGlyph({ at, rpc, kind }: Pick<Message, 'rpc' | 'kind'> & { at: Point }): ReactNode {
   return (
     <g transform={`translate(${at.join()}) scale(.7)`}>
-      <Glyph rpc={rpc} kind={kind} />
+      <RpcGlyph rpc={rpc} kind={kind} />
     </g>
   );
 }
 
-/** One server: its terms and roles, its cut links, and the entries that it appends. */
-export function Lane({ canvas, id }: { canvas: Canvas; id: number }): ReactNode {
-  const { toPoint, isPhone, length, ids } = canvas;
-  const marks = canvas.marks.filter(({ serverId }) => serverId === id);
-  const entryBoxes = marks.flatMap((mark) => mark.entryBoxes);
+/** Draws the lane of one server: its terms and roles, its cut links, and the entries that it appends. */
+export function Lane({ geometry, id }: { geometry: DiagramGeometry; id: number }): ReactNode {
+  const { toPoint, isPhone, length, serverIds } = geometry;
+  const laneEvents = geometry.laneEvents.filter(({ serverId }) => serverId === id);
+  const entryBoxes = laneEvents.flatMap((laneEvent) => laneEvent.entryBoxes);
   const findEnd = (i: number, part: 'band' | 'cutPeers'): number =>
-    marks.find((mark, j) => j > i && mark[part] !== undefined)?.start ?? length;
+    laneEvents.find((laneEvent, j) => j > i && laneEvent[part] !== undefined)?.start ?? length;
   return (
     <g>
       <Label at={toPoint(id, -22)} className="name">
         n{id}
       </Label>
-      {marks.map(({ band, start }, i) => {
+      {laneEvents.map(({ band, start }, i) => {
         const end = findEnd(i, 'band');
         const boxStarts = entryBoxes
-          .filter(({ time }) => time > start)
-          .map(({ time, entry }) => time - measureCommand(entry.command) / 2);
+          .filter(({ position }) => position > start)
+          .map(({ position, entry }) => position - measureCommand(entry.command) / 2);
         const labelLength = isPhone ? 0 : Math.min(end, ...boxStarts) - start;
-        return band && <LaneBand key={i} {...{ canvas, id, band, start, end, labelLength }} />;
+        return band && <LaneBand key={i} {...{ geometry, id, band, start, end, labelLength }} />;
       })}
-      {marks.map(({ cutPeers = [], start }, i) => {
+      {laneEvents.map(({ cutPeers = [], start }, i) => {
         if (cutPeers.length === 0) return undefined;
         const end = findEnd(i, 'cutPeers');
-        const text = `cut off from ${cutPeers.length === ids.length - 1 && ids.length > 2 ? 'all' : formatServers(cutPeers)}`;
+        const text = `cut off from ${cutPeers.length === serverIds.length - 1 && serverIds.length > 2 ? 'all' : formatServers(cutPeers)}`;
         return (
           <g key={i}>
             <title>{`n${id} is ${text}`}</title>
@@ -83,10 +83,10 @@ export function Lane({ canvas, id }: { canvas: Canvas; id: number }): ReactNode 
           </g>
         );
       })}
-      {entryBoxes.map(({ time, entry }, i) => {
+      {entryBoxes.map(({ position, entry }, i) => {
         const command = shortenCommand(entry.command, isPhone);
         return (
-          <PositionedGroup key={i} point={toPoint(id, time)} term={entry.term}>
+          <PositionedGroup key={i} point={toPoint(id, position)} term={entry.term}>
             <Box width={measureCommand(command)} height={20} rx={5} className="chip" />
             <text className="in-color">{command}</text>
           </PositionedGroup>
@@ -98,20 +98,20 @@ export function Lane({ canvas, id }: { canvas: Canvas; id: number }): ReactNode 
 
 /** Draws one band of a lane. `labelLength` is the space that its label may take, up to the band's first entry. */
 function LaneBand(props: {
-  canvas: Canvas;
+  geometry: DiagramGeometry;
   id: number;
   band: Band;
   start: number;
   end: number;
   labelLength: number;
 }): ReactNode {
-  const { canvas, id, band, start, end, labelLength } = props;
-  const { toPoint, isPhone } = canvas;
+  const { geometry, id, band, start, end, labelLength } = props;
+  const { toPoint, isPhone } = geometry;
   if (band.kind === 'crashed')
     return (
       <g>
         <Line from={toPoint(id, start + 22)} to={toPoint(id, end)} className="down" />
-        <SvgIcon name="crash" at={toPoint(id, start + 11)} color="var(--ink)" size={18} />
+        <SvgIcon name="cross" at={toPoint(id, start + 11)} color="var(--ink)" size={18} />
         {labelLength > 84 && (
           <Label at={toPoint(id, (start + 18 + end) / 2)} className="halo">
             crashed
@@ -119,16 +119,16 @@ function LaneBand(props: {
         )}
       </g>
     );
-  const [isLeader, isRange, terms] = [band.kind === 'leader', band.term !== band.lastTerm, formatTerms(band)];
+  const [isLeader, isRange, terms] = [band.kind === 'leader', band.firstTerm !== band.lastTerm, formatTerms(band)];
   const offset = (isLeader ? 23 : 7) + (isPhone ? 4 : 0);
   const fullLabel = `${isRange ? 'terms' : 'term'} ${terms}`;
-  const halfBreadth = isPhone ? Math.max(12, terms.length * 4 + 2) : 12;
+  const halfThickness = isPhone ? Math.max(12, terms.length * 4 + 2) : 12;
   const className = `${isPhone ? '' : 'start'} ${isLeader ? 'on-fill' : 'in-color'}`;
   return (
-    <g style={createTermStyle(isRange ? 0 : band.term)}>
+    <g style={createTermStyle(isRange ? 0 : band.firstTerm)}>
       <Area
-        from={toPoint(id, start + 1, -halfBreadth)}
-        to={toPoint(id, end - 1, halfBreadth)}
+        from={toPoint(id, start + 1, -halfThickness)}
+        to={toPoint(id, end - 1, halfThickness)}
         className={`band ${band.kind}`}
       />
       {isLeader && <SvgIcon name="leader" at={toPoint(id, start + 12)} color="var(--page)" size={13} />}
@@ -140,14 +140,14 @@ function LaneBand(props: {
 }
 
 /** Draws the messages as arrows. The arrow of a message that carries entries points at those entries. */
-export function Arrows({ toPoint, ids, laneSpacing, arrows }: Canvas): ReactNode {
+export function Arrows({ toPoint, serverIds, laneSpacing, arrows }: DiagramGeometry): ReactNode {
   return arrows.map(({ message, from, to }, i) => {
-    const laneDistance = ids.indexOf(message.to) - ids.indexOf(message.from);
+    const laneDistance = serverIds.indexOf(message.to) - serverIds.indexOf(message.from);
     const [edgeOffset, hasEntries] = [Math.sign(laneDistance) * 13, message.entries.length > 0];
     const [x, y] = toPoint(message.from, from.end, edgeOffset);
     const [toX, toY] = toPoint(message.to, hasEntries ? to.end : to.start, -edgeOffset);
     const angle = (Math.atan2(toY - y, toX - x) * 180) / Math.PI;
-    // The shape is drawn in the gap before the receiver's lane, where no band hides it.
+    // The message's symbol is drawn in the gap before the receiver's lane, where no band hides it.
     const glyphFraction = 1 - (laneSpacing / 2 - 11) / (Math.abs(laneDistance) * laneSpacing - 26);
     const glyphPoint: Point = [x + (toX - x) * glyphFraction, y + (toY - y) * glyphFraction];
     return (
@@ -165,16 +165,21 @@ export function Arrows({ toPoint, ids, laneSpacing, arrows }: Canvas): ReactNode
   });
 }
 
-/** Draws the letters of the steps outside the outer lanes, and the red zone after a violation. */
-export function Callouts({ story, callouts, length, ids, toPoint, isPhone }: Canvas): ReactNode {
-  return callouts.map(({ mark: { serverId, end }, rail, label, symbol }, i) => {
+/**
+ * Draws the letters of the steps beside the lanes. If the last step violates a property, it also shades the time after that step
+ * in red.
+ */
+export function Callouts({ content, callouts, length, serverIds, toPoint, isPhone }: DiagramGeometry): ReactNode {
+  return callouts.map(({ laneEvent: { serverId, end }, side, label, symbol }, i) => {
     const isLast = i === callouts.length - 1;
-    const isFailure = isLast && story.property !== undefined;
-    const [dotX, dotY] = toPoint(serverId, end, rail * 14);
-    const [x, y] = toPoint(ids.at(rail < 0 ? 0 : -1), end, rail * 48);
+    const isFailure = isLast && content.property !== undefined;
+    const [dotX, dotY] = toPoint(serverId, end, side * 14);
+    const [x, y] = toPoint(serverIds.at(side < 0 ? 0 : -1), end, side * 48);
     return (
       <g key={i} className={`callout ${isFailure ? 'is-failure' : ''}`}>
-        {isFailure && <Area from={toPoint(ids[0], end, -26)} to={toPoint(ids.at(-1), length, 26)} className="after" />}
+        {isFailure && (
+          <Area from={toPoint(serverIds[0], end, -26)} to={toPoint(serverIds.at(-1), length, 26)} className="after" />
+        )}
         {isFailure && (
           <Area from={toPoint(serverId, end - 2, -15)} to={toPoint(serverId, length + 2, 15)} className="failing" />
         )}
@@ -194,36 +199,36 @@ export function Callouts({ story, callouts, length, ids, toPoint, isPhone }: Can
   });
 }
 
-/** Draws the logs at the end of the story, each in line with its lane. */
+/** Draws the final log of each server at the end of its lane. */
 export function FinalLogs({
-  story,
+  content,
   length,
-  ids,
+  serverIds,
   laneSpacing,
-  indexes,
+  logIndexes,
   cellLength,
   toPoint,
   isPhone,
-}: Canvas): ReactNode {
-  const { trace } = story.history;
-  const [firstIndex = 1, lastIndex = 0] = [indexes[0], indexes.at(-1)];
-  const toTime = (index: number): number => length + 26 + (index - firstIndex + 0.5) * cellLength;
+}: DiagramGeometry): ReactNode {
+  const { trace } = content.history;
+  const [firstIndex = 1, lastIndex = 0] = [logIndexes[0], logIndexes.at(-1)];
+  const getCellPosition = (index: number): number => length + 26 + (index - firstIndex + 0.5) * cellLength;
   const width = isPhone ? Math.min(60, laneSpacing - 6) : cellLength - 8;
   const padding = isPhone ? width / 2 + 4 : 24;
-  const symbol = story.steps.at(-1)?.symbol ?? STEP_LETTERS[story.steps.length - 1];
-  const caption = story.property === undefined ? 'logs now' : `logs at (${symbol})`;
+  const symbol = content.steps.at(-1)?.symbol ?? STEP_LETTERS[content.steps.length - 1];
+  const caption = content.property === undefined ? 'logs now' : `logs at (${symbol})`;
   return (
     <g>
       {!isPhone && lastIndex > 0 && (
-        <Label at={toPoint(ids[0], toTime((firstIndex + lastIndex) / 2), -60)}>{caption}</Label>
+        <Label at={toPoint(serverIds[0], getCellPosition((firstIndex + lastIndex) / 2), -60)}>{caption}</Label>
       )}
-      {indexes.map((index) => (
+      {logIndexes.map((index) => (
         <g key={index}>
-          <Label at={toPoint(ids[0], toTime(index), -padding - 14)}>{index}</Label>
-          {story.conflictIndexes.includes(index) && (
+          <Label at={toPoint(serverIds[0], getCellPosition(index), -padding - 14)}>{index}</Label>
+          {content.conflictIndexes.includes(index) && (
             <Area
-              from={toPoint(ids[0], toTime(index - 0.5) + 1, -padding)}
-              to={toPoint(ids.at(-1), toTime(index + 0.5) - 1, padding)}
+              from={toPoint(serverIds[0], getCellPosition(index - 0.5) + 1, -padding)}
+              to={toPoint(serverIds.at(-1), getCellPosition(index + 0.5) - 1, padding)}
               className="conflict"
             />
           )}
@@ -240,11 +245,13 @@ export function FinalLogs({
         return (
           <g key={id}>
             {firstIndex > 1 && log.length + snapshotIndex > 0 && (
-              <Label at={toPoint(id, toTime(firstIndex - 0.5) - 9)}>⋯</Label>
+              <Label at={toPoint(id, getCellPosition(firstIndex - 0.5) - 9)}>⋯</Label>
             )}
-            {(log.at(-1)?.index ?? 0) > lastIndex && <Label at={toPoint(id, toTime(lastIndex + 0.5) + 9)}>⋯</Label>}
-            {indexes.map((index) => {
-              const [entry, point] = [findEntry(server, index), toPoint(id, toTime(index))];
+            {(log.at(-1)?.index ?? 0) > lastIndex && (
+              <Label at={toPoint(id, getCellPosition(lastIndex + 0.5) + 9)}>⋯</Label>
+            )}
+            {logIndexes.map((index) => {
+              const [entry, point] = [findEntry(server, index), toPoint(id, getCellPosition(index))];
               if (entry === undefined)
                 return (
                   index <= snapshotIndex && (

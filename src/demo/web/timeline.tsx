@@ -12,8 +12,8 @@ export interface TimelineProps {
   readonly violation: Pick<Violation, 'frameIndex'> | undefined;
   readonly isPlaying: boolean;
   /**
-   * The ratio of virtual time to real time. It is omitted for a run that has only steps and no clock. Such a run labels its
-   * positions with `formatTime`.
+   * The ratio of virtual time to real time. It is omitted for a run that advances in discrete steps and has no clock. Such a run
+   * passes `formatTime` to label the positions on the timeline.
    */
   readonly speed?: number;
   readonly formatTime?: (ms: number) => string;
@@ -23,7 +23,7 @@ export interface TimelineProps {
   readonly onSpeed?: (speed: number) => void;
 }
 
-interface Mark {
+interface EventMarker {
   readonly atMs: number;
   readonly icon: IconName;
   readonly text: string;
@@ -31,8 +31,11 @@ interface Mark {
 
 const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 
-/** The track grows in steps of this size, so that it does not move under the pointer. */
-const GROWTH_MS = 250;
+/**
+ * The time span of the track grows in steps of this size. If it grew continuously, its contents would keep shifting under the
+ * pointer.
+ */
+const TRACK_GROWTH_STEP_MS = 250;
 
 /** Draws the track and the playback controls around it. */
 export function Timeline(props: TimelineProps): ReactNode {
@@ -78,16 +81,16 @@ function formatSeconds(ms: number): string {
  */
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
-  const { terms, marks } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
+  const { terms, markers } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
-  const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
+  const spanMs = (Math.floor((endMs - startMs) / TRACK_GROWTH_STEP_MS) + 1) * TRACK_GROWTH_STEP_MS;
   const createPositionStyle = (fromMs: number, toMs?: number): CSSProperties => ({
     left: `${(100 * (fromMs - startMs)) / spanMs}%`,
     width: toMs && `${(100 * (toMs - fromMs)) / spanMs}%`,
   });
   const violationMs = violation && trace[violation.frameIndex]?.atMs;
-  const shownMarks = spreadMarks(marks, spanMs / (useIsPhone() ? 14 : 42));
+  const shownMarkers = spreadMarkers(markers, spanMs / (useIsPhone() ? 14 : 42));
   return (
     <div className="track">
       {terms.map(({ term, atMs }, i) => (
@@ -112,7 +115,7 @@ function Track(props: TimelineProps): ReactNode {
         value={nowMs}
         onChange={({ target }) => onSeek(Math.min(endMs, target.valueAsNumber))}
       />
-      {shownMarks.map(({ atMs, icon, text, positionMs }, i) => (
+      {shownMarkers.map(({ atMs, icon, text, positionMs }, i) => (
         <span
           key={i}
           className="mark"
@@ -130,40 +133,44 @@ function Track(props: TimelineProps): ReactNode {
   );
 }
 
-/** Finds the moments at which the highest term grew, and the events that deserve a mark. */
-function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]; marks: Mark[] } {
+/** Finds the moments at which the highest term increased, and the events that get a marker on the track. */
+function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]; markers: EventMarker[] } {
   const terms: { term: number; atMs: number }[] = [];
-  const marks: Mark[] = [];
+  const markers: EventMarker[] = [];
   for (const [i, { atMs, servers, links }] of trace.entries()) {
     const previousFrame = trace[i - 1];
     const faultCountChange = links.length - (previousFrame?.links ?? links).length;
-    if (faultCountChange > 0) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
-    if (faultCountChange < 0) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
+    if (faultCountChange > 0) markers.push({ atMs, icon: 'cut', text: 'Links fail' });
+    if (faultCountChange < 0) markers.push({ atMs, icon: 'check', text: 'Links are repaired' });
     for (const server of servers === previousFrame?.servers ? [] : servers) {
       const { id, role, status, currentTerm: term } = server;
       const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
       if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs });
       if (role === 'leader' && previousState.role !== 'leader')
-        marks.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
+        markers.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
       if (status === previousState.status) continue;
-      if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
-      else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
-      else if (previousState.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
+      if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} crashes` });
+      else if (status === 'frozen') markers.push({ atMs, icon: 'pause', text: `n${id} freezes` });
+      else if (previousState.currentTerm > 0) markers.push({ atMs, icon: 'restart', text: `n${id} is running again` });
     }
   }
-  return { terms, marks };
+  return { terms, markers };
 }
 
 /**
- * Moves a mark aside if it would cover the previous mark. A mark that would move too far is merged into the previous one instead.
+ * Moves a marker to the right if it would cover the previous marker. A marker that would move too far is merged into the previous
+ * one instead.
  */
-function spreadMarks(marks: readonly Mark[], gapMs: number): readonly (Mark & { positionMs: number })[] {
-  const placedMarks: (Mark & { positionMs: number; text: string })[] = [];
-  for (const mark of marks) {
-    const last = placedMarks.at(-1);
-    const positionMs = Math.max(mark.atMs, (last?.positionMs ?? -Infinity) + gapMs);
-    if (last === undefined || positionMs - mark.atMs <= gapMs * 1.01) placedMarks.push({ ...mark, positionMs });
-    else placedMarks[placedMarks.length - 1] = { ...last, text: `${last.text}; ${mark.text}` };
+function spreadMarkers(
+  markers: readonly EventMarker[],
+  gapMs: number,
+): readonly (EventMarker & { positionMs: number })[] {
+  const placedMarkers: (EventMarker & { positionMs: number; text: string })[] = [];
+  for (const marker of markers) {
+    const last = placedMarkers.at(-1);
+    const positionMs = Math.max(marker.atMs, (last?.positionMs ?? -Infinity) + gapMs);
+    if (last === undefined || positionMs - marker.atMs <= gapMs * 1.01) placedMarkers.push({ ...marker, positionMs });
+    else placedMarkers[placedMarkers.length - 1] = { ...last, text: `${last.text}; ${marker.text}` };
   }
-  return placedMarks;
+  return placedMarkers;
 }

@@ -1,7 +1,7 @@
 /** The tools that need no selected server or message: requests, partitions, one-way links and typed commands. */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
-import { type ToolAction, createPartition, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
+import { type ToolAction, createPartitionCommand, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
 
 /** Draws those tools that the scene allows. */
 export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
@@ -14,15 +14,15 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
   const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
     actions.filter(isActionAllowed).map(({ label, command }) => (
-      <button key={label} title={command} disabled={!isEnabled} onClick={() => void player.move(command)}>
+      <button key={label} title={command} disabled={!isEnabled} onClick={() => void player.runCommand(command)}>
         {label}
       </button>
     ));
   const [from = 1, to = 2] = chosenIds.length === 2 ? chosenIds : ids;
-  const isSplit = chosenIds.length > 0 && chosenIds.length < ids.length;
+  const isValidPartition = chosenIds.length > 0 && chosenIds.length < ids.length;
   const partition = {
     label: 'Partition',
-    command: createPartition(scene, ids, isSplit ? chosenIds : [from]),
+    command: createPartitionCommand(scene, ids, isValidPartition ? chosenIds : [from]),
   };
   const selectionPurposes = [
     ...(isActionAllowed(partition) ? ['one side of a partition'] : []),
@@ -39,11 +39,11 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
           {ids.map((id) => (
             <button key={id} aria-pressed={chosenIds.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
           ))}
-          {drawButtons([partition], isSplit)}
+          {drawButtons([partition], isValidPartition)}
           {drawButtons(listLinkActions(from, to), chosenIds.length === 2)}
         </div>
       )}
-      {scene.kind === 'free' && <CommandLine onCommand={(command) => void player.move(command)} />}
+      {scene.kind === 'free' && <CommandLine onCommand={(command) => void player.runCommand(command)} />}
     </div>
   );
 }
@@ -52,7 +52,7 @@ function CommandLine({ onCommand }: { onCommand: (command: string) => void }): R
   return (
     <input
       aria-label="Command"
-      placeholder="Or type, and press Enter: set y 2 via n1"
+      placeholder="Or type a command: set y 2 via n1"
       autoCapitalize="off"
       spellCheck={false}
       maxLength={200}

@@ -16,10 +16,11 @@ export interface ToolAction {
 }
 
 /**
- * Whether a scene allows a command. A level allows only its listed tools, and a tour page allows nothing until it is finished.
+ * Whether a scene allows a command. A level allows only the commands in its `tools`, and a tour page allows no commands until the
+ * student has finished it.
  */
 export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: string): boolean {
-  if (isLevel(lesson)) return lesson.tools.some((tool) => matchesCommand(tool, command));
+  if (isLevel(lesson)) return lesson.allowedCommands.some((tool) => matchesCommand(tool, command));
   return kind !== 'tour' || isSolved;
 }
 
@@ -31,12 +32,12 @@ function listLevelCommands({ lesson }: Scene): readonly string[] {
 }
 
 /**
- * Returns the client requests to offer: the level's own writes and reads, and default ones. A default write has a new value each
- * time, so that entries can be told apart.
+ * Returns the client requests to offer: the writes and reads that the level uses, plus default requests. The default write has a
+ * new value each time, so that entries can be told apart.
  */
-function listRequests(scene: Scene, moveCount: number): readonly ToolAction[] {
+function listRequests(scene: Scene, commandCount: number): readonly ToolAction[] {
   const levelRequests = listLevelCommands(scene).filter((command) => parseAction(command).kind === 'request');
-  const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.lesson) ? ['del x'] : [])];
+  const defaults = [`set x ${commandCount + 1}`, 'get x', ...(isLevel(scene.lesson) ? ['del x'] : [])];
   const missingDefaults = defaults.filter(
     (command) => !levelRequests.some((each) => each.startsWith(command.slice(0, 4))),
   );
@@ -58,7 +59,7 @@ export function listServerActions(
   scene: Scene,
   frame: Frame,
   server: ServerState,
-  moveCount: number,
+  commandCount: number,
 ): readonly ToolAction[] {
   const { id, status, role, membership } = server;
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
@@ -80,10 +81,10 @@ export function listServerActions(
     [scene.kind === 'level', 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
-  const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.tools : [])
+  const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.allowedCommands : [])
     .filter(({ syntax }) => /^(?:disk|clock) /.test(syntax))
     .map(({ syntax }) => ({ label: syntax.replace(' n1', ''), command: syntax.replace('n1', `n${id}`) }));
-  const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAllTools || key === 'w'));
+  const requests = listRequests(scene, commandCount).filter(({ key }) => isUp && (hasAllTools || key === 'w'));
   return [
     ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
@@ -98,39 +99,39 @@ function dropOrdinal(text = ''): string {
   return text.replace(/^(?:next|\d+\w\w) /, '');
 }
 
-/** Returns what can be done to a pending message, and to all messages of its type on its link. */
+/** Returns the actions for a pending message. Some of them apply to all messages of the same type on the same link. */
 export function listMessageActions({ pending }: Frame, id: number): readonly ToolAction[] {
   const { selector, status } = pending.find(({ message }) => message.id === id) ?? {};
   if (selector === undefined) return [];
-  const allSelector = dropOrdinal(selector);
-  const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === allSelector).length > 1;
-  const singleSelector = hasOthers ? selector.replace(/^1st/, 'next') : allSelector;
+  const selectorForAll = dropOrdinal(selector);
+  const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === selectorForAll).length > 1;
+  const selectorForOne = hasOthers ? selector.replace(/^1st/, 'next') : selectorForAll;
   return [
-    { label: 'Deliver', command: `deliver ${singleSelector}`, key: 'e' },
-    { label: 'Drop', command: `drop ${singleSelector}`, key: 'd' },
+    { label: 'Deliver', command: `deliver ${selectorForOne}`, key: 'e' },
+    { label: 'Drop', command: `drop ${selectorForOne}`, key: 'd' },
     ...(status === 'held' ? [] : [{ label: 'Hold', command: `hold ${selector}`, key: 'l' }]),
-    { label: 'Duplicate', command: `duplicate ${singleSelector}`, key: 'p' },
+    { label: 'Duplicate', command: `duplicate ${selectorForOne}`, key: 'p' },
     ...(hasOthers ? ['Deliver', 'Drop'] : []).map((label) => ({
       label: `${label} all`,
-      command: `${label.toLowerCase()} ${allSelector}`,
+      command: `${label.toLowerCase()} ${selectorForAll}`,
     })),
   ];
 }
 
 /** Returns the actions that need no selection. The client requests among them find the leader automatically, and are retried. */
-export function listClusterActions(scene: Scene, moveCount: number): readonly ToolAction[] {
-  // The inspector has buttons for a selected message. Commands that select messages that may not have been sent yet, or several
-  // types of message at once, need their own buttons here.
-  const broadCommands = listLevelCommands(scene).filter((command) => {
+export function listClusterActions(scene: Scene, commandCount: number): readonly ToolAction[] {
+  // The inspector offers buttons only for the selected message. A command therefore needs its own button here if it applies to
+  // future messages, or to several types of message at once.
+  const multiMessageCommands = listLevelCommands(scene).filter((command) => {
     const action = parseAction(command);
     if (action.kind !== 'message' || action.action === 'release') return false;
     return action.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
-    ...listRequests(scene, moveCount),
-    ...broadCommands.map((command) => ({ label: command, command })),
+    ...listRequests(scene, commandCount),
+    ...multiMessageCommands.map((command) => ({ label: command, command })),
     { label: 'Heal links', command: 'heal' },
-    { label: 'Release held', command: 'release' },
+    { label: 'Release held messages', command: 'release' },
     { label: 'Restart all', command: 'restart all' },
     { label: 'Power cut', command: 'power cut' },
     { label: 'Add server', command: 'add' },
@@ -153,7 +154,7 @@ export function listLinkActions(from: number, to: number): readonly ToolAction[]
  * Returns the command that separates the chosen servers from the rest. If one of the level's commands is the same partition, the
  * two groups are listed in the order of that command.
  */
-export function createPartition(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
+export function createPartitionCommand(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
   const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];
   const commands = [groups, groups.toReversed()].map((each) => formatAction({ kind: 'partition', groups: each }));
   return listLevelCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);

@@ -4,19 +4,19 @@ import type { ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { Term, createTermStyle } from './glyphs.tsx';
 
 /** The servers that have voted for one candidate in one term. Their replies may still be on the way. */
-export interface Ballot {
+export interface Tally {
   readonly term: number;
   readonly candidate: number;
   readonly voters: Set<number>;
 }
 
 /**
- * Returns the ballots of the last two terms if one of those terms has several candidates. Terms up to the latest one that elected
- * a leader are ignored. Returns an empty list if there is no split vote.
+ * Returns the tallies of the last two terms if the vote is split, which means that one of those terms has several candidates.
+ * Otherwise it returns an empty list. A term is ignored if it or a later term has elected a leader.
  */
-export function findSplitVote(trace: Trace, frameIndex: number): readonly Ballot[] {
+export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[] {
   const newestTerm = Math.max(...(trace[frameIndex]?.servers ?? []).map(({ currentTerm }) => currentTerm));
-  const ballots = new Map<string, Ballot>();
+  const tallies = new Map<string, Tally>();
   let oldestTerm = Math.max(1, newestTerm - 1);
   for (let i = frameIndex; i >= 0; i--) {
     const servers = trace[i]?.servers.filter(({ currentTerm }) => currentTerm >= oldestTerm) ?? [];
@@ -24,20 +24,23 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Ballot
     for (const { id, role, currentTerm: term, votedFor: candidate } of servers) {
       if (role === 'leader') oldestTerm = Math.max(oldestTerm, term + 1);
       if (candidate === undefined) continue;
-      const ballot = ballots.get(`${term}/${candidate}`) ?? { term, candidate, voters: new Set([candidate]) };
-      ballot.voters.add(id);
-      ballots.set(`${term}/${candidate}`, ballot);
+      const tally = tallies.get(`${term}/${candidate}`) ?? { term, candidate, voters: new Set([candidate]) };
+      tally.voters.add(id);
+      tallies.set(`${term}/${candidate}`, tally);
     }
   }
-  const openBallots = [...ballots.values()]
+  const undecidedTallies = [...tallies.values()]
     .filter(({ term }) => term >= oldestTerm)
     .toSorted((a, b) => a.term - b.term || a.candidate - b.candidate);
-  return openBallots.some(({ term }, i) => term === openBallots[i - 1]?.term) ? openBallots : [];
+  return undecidedTallies.some(({ term }, i) => term === undecidedTallies[i - 1]?.term) ? undecidedTallies : [];
 }
 
-/** Draws one row for each candidate with one cell for each voting member, and a line after the cell that makes a majority. */
-export function Votes(props: { ballots: readonly Ballot[]; servers: readonly ServerState[] }): ReactNode {
-  const { ballots, servers } = props;
+/**
+ * Draws a table with one row for each candidate and one cell for each voting member. A vertical line marks how many votes make a
+ * majority.
+ */
+export function Votes(props: { tallies: readonly Tally[]; servers: readonly ServerState[] }): ReactNode {
+  const { tallies, servers } = props;
   const votingMembers = servers.filter(({ membership }) => membership !== 'learner' && membership !== 'none');
   const majority = Math.floor(votingMembers.length / 2) + 1;
   // Joint consensus needs two majorities (§6), which one line cannot show.
@@ -49,9 +52,9 @@ export function Votes(props: { ballots: readonly Ballot[]; servers: readonly Ser
       </h2>
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>
-          {ballots.map(({ term, candidate, voters }, row) => (
+          {tallies.map(({ term, candidate, voters }, row) => (
             <tr key={`${term}/${candidate}`} style={createTermStyle(term)}>
-              <td>{term !== ballots[row - 1]?.term && <Term term={term} />}</td>
+              <td>{term !== tallies[row - 1]?.term && <Term term={term} />}</td>
               <th scope="row">{`n${candidate}`}</th>
               {votingMembers.map((_, column) => (
                 <td key={column} className={column === majority - 1 ? 'majority' : undefined}>

@@ -7,12 +7,12 @@ import { checkFixture } from './verdicts.ts';
 
 test.for([
   ['always truncates', 'follower', 'message', RULES.conflict],
-  ['heartbeat skips the consistency check', 'follower', 'message', RULES.consistency],
+  ['heartbeat skips the consistency check', 'follower', 'message', RULES.consistencyCheck],
   ['follower reports the length of its log', 'follower', 'message', RULES.matchIndex],
   ['current term sent as lastLogTerm', 'candidate', 'timer', RULES.voteArguments],
   ['hurried: vote needs both a newer and a longer log', 'follower', 'message', RULES.upToDate],
   ['hurried: matchIndex kept from an earlier term', 'leader', 'message', RULES.leaderState],
-  ['Figure 8', 'leader', 'message', RULES.earlierEntries],
+  ['Figure 8', 'leader', 'message', RULES.earlierTermEntries],
 ] as const)('"%s" is blamed on a %s', async ([name, role, kind, rule]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
   const { outcome } = await checkFixture(bug, 1);

@@ -50,7 +50,7 @@ test.for<[string, Edit, RegExp, string]>([
     const simulation = startSimulation(path);
     // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
     for (const { id } of simulation.nodes)
-      simulation.execute({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
+      simulation.execute({ id, node: id, trigger: { kind: 'timer' }, randomValue: id / 4 });
     try {
       checkLiveness(simulation, { seed: 1, downNodeIds: [] });
     } catch (error) {

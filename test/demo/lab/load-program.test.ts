@@ -1,7 +1,7 @@
 /** Tests that every way of writing a student's node either works, or gets an error with the source line and a remedy. */
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
-import type { CodeError, NodeEvent, NodeState, Reaction } from '../../../src/demo/lab/protocol.ts';
+import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/demo/lab/protocol.ts';
 import { createNodeSource, writeFiles } from './student-files.ts';
 
 type Source = Parameters<typeof writeFiles>[0];
@@ -10,7 +10,7 @@ const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined }
 const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
 
 /** Starts node 1, and returns its reaction to `event`. If the start fails, returns that error reaction instead. */
-function runEvent(source: Source, event = TIMER): Reaction {
+function runEvent(source: Source, event = TIMER): EventResult {
   const program = loadProgram(writeFiles(source));
   const startReaction = program.handle(1, START, 0.5);
   return startReaction.kind === 'error' ? startReaction : program.handle(1, event, 0.25);
@@ -28,7 +28,7 @@ function readError(source: Source, event?: NodeEvent): CodeError {
   return reaction.error;
 }
 
-const readPrintedLines = ({ effects }: Reaction): readonly string[] =>
+const readPrintedLines = ({ effects }: EventResult): readonly string[] =>
   effects.flatMap((effect) => (effect.kind === 'print' ? [effect.text] : []));
 
 describe('loading', () => {

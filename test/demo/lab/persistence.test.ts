@@ -76,7 +76,7 @@ test.for<[string, readonly Edit[]]>([
 ])('a node that forgets %s violates a safety property', async ([, edits]) => {
   const { run } = await searchForFailure(edits, 400);
   expect(run?.violation.property).toMatch(/Safety|Log Matching|Leader Completeness|Committed is stored/);
-  expect(run?.actions.map(({ move }) => move.kind)).toContain('restart');
+  expect(run?.actions.map(({ trigger }) => trigger.kind)).toContain('restart');
 });
 
 test.for<[string, readonly Edit[], RegExp]>([
@@ -100,7 +100,7 @@ test('a crash between two sends keeps the second message from being sent', () =>
     const simulation = new LabSimulation(loadProgram(path), 3, 4);
     simulation.start(new Random(1));
     const timeoutStep =
-      simulation.execute({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
+      simulation.execute({ id: 0, node: 1, trigger: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
     expect(new PersistenceChecker().findStateLoss(simulation, timeoutStep)).toMatchObject({
       message: { to: 2 },
       fields: ['currentTerm', 'votedFor'],
@@ -108,7 +108,7 @@ test('a crash between two sends keeps the second message from being sent', () =>
     const restartStep = simulation.execute({
       id: 1,
       node: 1,
-      move: { kind: 'restart', sendCount: 1 },
+      trigger: { kind: 'restart', sendCount: 1 },
       randomValue: 0,
     });
     expect(restartStep).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
+import { findNearMissFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -79,9 +79,9 @@ test.each([
 test('finds a near miss (a `# close` line) only while all its conditions hold', async () => {
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
-  expect(findNearMiss(level, executor)).toBeUndefined();
+  expect(findNearMissFeedback(level, executor)).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
-  expect(findNearMiss(level, executor)).toBe('n3 timed out first.');
+  expect(findNearMissFeedback(level, executor)).toBe('n3 timed out first.');
 });
 
 test('finds no problem in a level that works', async () => {

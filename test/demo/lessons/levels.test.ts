@@ -1,7 +1,7 @@
 /** Tests the format of levels, and a few solutions. levels.long.test.ts checks every level. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
+import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
 import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -75,8 +75,8 @@ run until two leaders
 
 describe('parseLevel()', () => {
   test('builds a level from headers and commands', () => {
-    const { tools, ...level } = parseLevel(LEVEL_SOURCE);
-    expect(tools.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
+    const { allowedCommands, ...level } = parseLevel(LEVEL_SOURCE);
+    expect(allowedCommands.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
       name: 'two-kings-again',
       title: 'Two kings, again',
@@ -147,7 +147,7 @@ test('the handout lists every level with its number, its sections of the paper, 
 test('the example level in README.md passes all checks', async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
-  const findings: LevelFinding[] = [];
+  const findings: LevelCheckResult[] = [];
   for await (const finding of checkLevel(level, executor)) findings.push(finding);
   expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);
   expect(findings).toHaveLength(4);

@@ -1,6 +1,6 @@
-/** Compares what `explainReception()` predicts for a message with what the real node then does, in runs with random faults. */
+/** Compares what `previewDelivery()` predicts for a message with what the real node then does, in runs with random faults. */
 import { expect } from 'vitest';
-import { explainReception } from '../../../src/demo/lessons/reception.ts';
+import { previewDelivery } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
@@ -85,7 +85,7 @@ export function expectTruePredictions(
       const [previous, frame] = [at(trace, i - 1), at(trace, i)];
       const delivery = findSingleDelivery(previous, frame);
       if (delivery === undefined) continue;
-      const { summary } = explainReception(delivery.message, { ...previous, links: [], atMs: frame.atMs }, context);
+      const { summary } = previewDelivery(delivery.message, { ...previous, links: [], atMs: frame.atMs }, context);
       const [pattern, hasComeTrue] = PREDICTION_CHECKS.find(([each]) => each.test(summary)) ?? [];
       if (pattern === undefined || hasComeTrue === undefined) continue;
       checkedPatterns.add(pattern);

@@ -34,7 +34,7 @@ async function playGame(seed: number, executor: Executor): Promise<GameResult> {
   const level = at(LEVELS, LEVELS.length - 1);
   await startLesson({ ...level, seed, timeoutOrder: [], prelude: ['run until leader'] }, executor);
   const lines = ['load on'];
-  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.tools).syntax, random));
+  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.allowedCommands).syntax, random));
   for (const line of lines) {
     const action = parseAction(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.

@@ -1,5 +1,5 @@
 /**
- * Tests under random faults that every prediction of `explainReception()` comes true, and that no safety check raises a false
+ * Tests under random faults that every prediction of `previewDelivery()` comes true, and that no safety check raises a false
  * alarm.
  */
 import { expect, test } from 'vitest';

@@ -1,6 +1,6 @@
 /** Tests the explanations of why a server accepts or rejects a message. */
 import { expect, test } from 'vitest';
-import { explainReception } from '../../../src/demo/lessons/reception.ts';
+import { previewDelivery } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 import { makeLongWhere } from '../../support/long.ts';
@@ -32,7 +32,7 @@ test.each([
     await runCommands(executor, script);
     const frame = defined(executor.time.trace().at(-1), 'frame');
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');
-    const reception = explainReception(defined(pending, 'request').message, frame, context);
+    const reception = previewDelivery(defined(pending, 'request').message, frame, context);
     expect(reception.summary).toBe(summary);
     expect(reception.checks.filter(({ isMet }) => !isMet)).toEqual([{ isMet: false, text }]);
   });

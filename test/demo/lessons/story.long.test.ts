@@ -4,8 +4,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { type Story, buildStory } from '../../../src/demo/lessons/story.ts';
-import { layOutStory, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
+import { type DiagramContent, buildDiagramContent } from '../../../src/demo/lessons/story.ts';
+import { layOutDiagram, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
@@ -16,7 +16,7 @@ function parseIds(text = ''): readonly number[] {
 }
 
 /** Checks the claims of each step against the frames of the trace, independently of the history that the story has computed. */
-function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): void {
+function expectStoryMatchesTrace({ steps, deliveries }: DiagramContent, trace: Trace): void {
   for (const { frameIndex, text, ...step } of steps) {
     const serverId = step.server.id;
     const server = defined(
@@ -66,7 +66,7 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
 }
 
 /** Checks that the story mentions its elections, crashes and steps in the order in which they happened. */
-function expectTimeOrder({ steps }: Story, trace: Trace): void {
+function expectTimeOrder({ steps }: DiagramContent, trace: Trace): void {
   const frameIndexes = steps.flatMap(({ frameIndex, server: { id }, text }) => {
     const findFrame = (fromIndex: number, matches: (server: ServerState) => boolean): number =>
       trace.findIndex(({ servers }, i) => i >= fromIndex && servers.some((each) => each.id === id && matches(each)));
@@ -86,25 +86,25 @@ function formatLink(a: number, b: number): string {
   return `${Math.min(a, b)}-${Math.max(a, b)}`;
 }
 
-function expectValidLayout(story: Story, trace: Trace): void {
+function expectValidLayout(story: DiagramContent, trace: Trace): void {
   const deliveries = story.history.deliveries.filter(({ sentFrame }) => sentFrame >= story.startFrame);
-  const { arrows, marks, callouts, ids, length } = layOutStory(story, deliveries, 650, false);
+  const { arrows, laneEvents, callouts, serverIds, length } = layOutDiagram(story, deliveries, 650, false);
   expect(arrows.filter(({ from, to }) => from.end >= to.start || to.end > length)).toEqual([]);
-  const times = callouts.map(({ mark }) => mark.end);
+  const times = callouts.map(({ laneEvent }) => laneEvent.end);
   expect(times).toEqual(times.toSorted((a, b) => a - b));
-  for (const id of ids) {
-    const entryBoxes = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
+  for (const id of serverIds) {
+    const entryBoxes = laneEvents.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
     for (const [i, next] of entryBoxes.slice(1).entries()) {
       const previousBox = defined(entryBoxes[i], 'the previous entry box');
-      expect(next.time - previousBox.time).toBeGreaterThan(
+      expect(next.position - previousBox.position).toBeGreaterThan(
         (measureCommand(previousBox.entry.command) + measureCommand(next.entry.command)) / 2,
       );
     }
   }
   // In every frame, the lanes show the links that are cut, and no others.
   for (let frameIndex = story.startFrame; frameIndex < story.history.trace.length; frameIndex++) {
-    const drawnCuts = ids.flatMap((id) => {
-      const lastMark = marks.findLast(
+    const drawnCuts = serverIds.flatMap((id) => {
+      const lastMark = laneEvents.findLast(
         (mark) => mark.serverId === id && mark.frameIndex <= frameIndex && mark.cutPeers !== undefined,
       );
       return (lastMark?.cutPeers ?? []).map((peer) => formatLink(id, peer));
@@ -149,7 +149,7 @@ describe('the solution of a level', () => {
     async (level) => {
       await playLevel(level, level.solution, executor);
       const [trace, violation] = [executor.time.trace(), executor.time.violation()];
-      const story = buildStory(trace, violation, level.broken);
+      const story = buildDiagramContent(trace, violation, level.broken);
       expect(story.steps.length).toBeLessThanOrEqual(4);
       expectStoryMatchesTrace(story, trace);
       expectTimeOrder(story, trace);
@@ -159,7 +159,7 @@ describe('the solution of a level', () => {
         frameIndex: violation?.frameIndex,
         server: { id: violation?.servers[0] },
       });
-      expect(story.steps.find(({ isFaulty }) => isFaulty)?.text).toMatch(
+      expect(story.steps.find(({ breaksRule }) => breaksRule)?.text).toMatch(
         defined(FAULTY_STEP_TEXTS[level.broken], level.broken),
       );
       expect(story.deliveries.length).toBeGreaterThan(0);

@@ -1,8 +1,8 @@
 /** Tests the stories (step-by-step explanations) of handwritten traces, and the descriptions of the Raft rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
-import { buildStory } from '../../../src/demo/lessons/story.ts';
-import { layOutStory } from '../../../src/demo/web/space-time-layout.ts';
+import { buildDiagramContent } from '../../../src/demo/lessons/story.ts';
+import { layOutDiagram } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
@@ -61,7 +61,7 @@ describe('a trace without a clock or messages', () => {
 
   function buildStoryLines(changes: readonly ServerChange[], violation?: Violation): readonly string[] {
     const trace = createTrace(changes);
-    const { title, steps } = buildStory(trace, violation ?? findViolation(trace));
+    const { title, steps } = buildDiagramContent(trace, violation ?? findViolation(trace));
     return [title, ...steps.map(({ text }) => text)];
   }
 
@@ -161,8 +161,8 @@ describe('a trace without a clock or messages', () => {
       ...TWO_LEADERS,
       ...Array.from({ length: 500 }, (_, i): ServerChange => [3, { currentTerm: i + 3 }]),
     ]);
-    const { marks, length } = layOutStory(buildStory(trace, undefined), [], 650, false);
-    expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });
+    const { laneEvents, length } = layOutDiagram(buildDiagramContent(trace, undefined), [], 650, false);
+    expect(laneEvents.at(-1)).toMatchObject({ serverId: 3, band: { firstTerm: 3, lastTerm: 502 } });
     expect(length).toBe(650);
   });
 });

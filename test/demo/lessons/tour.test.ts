@@ -1,7 +1,7 @@
 /** Plays each page of the tour and the opening scene, and checks that the state of the servers matches the page's texts. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
-import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
+import { LANDING_PAGE, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
@@ -160,7 +160,7 @@ test('the tour defines the terms of the paper', () => {
 });
 
 test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {
-  await startLesson(OPENING, executor);
+  await startLesson(LANDING_PAGE, executor);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
     const action = parseAction(line);
     await waitForNextLine(action, executor.perform(action));

@@ -87,7 +87,7 @@ describe('a frame', () => {
       const simulatedFrame = await draw(size);
       expect(simulatedFrame).toMatch(/simulated.*Space.*step.*rewind/s);
       expect(simulatedFrame).not.toMatch(/\bthr|real/);
-      const { summary, nodes, ...rest } = session.getSnapshot();
+      const { summary, nodes, ...rest } = session.getState();
       const nodesWithThreads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
       const realFrame = drawScreen(
         { ...rest, nodes: nodesWithThreads, summary: { ...summary, time: undefined } },
@@ -185,7 +185,7 @@ describe('key presses', () => {
     await type(':set b 2\r');
     await type('c');
     expect(await draw(SMALL_TERMINAL)).toContain(' 2 acked');
-    while (session.getSnapshot().keyspace.matchCount > 1) {
+    while (session.getState().keyspace.matchCount > 1) {
       await type(',', 0);
       await cluster.time.waitForStep();
       await draw(SMALL_TERMINAL);
@@ -232,7 +232,7 @@ describe('the keyspace', () => {
     await draw(SMALL_TERMINAL);
     const nodes = Array.from({ length: nodeCount }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
     const size = { width: 80, height: 40 };
-    const frame = drawScreen({ ...session.getSnapshot(), nodes }, size);
+    const frame = drawScreen({ ...session.getState(), nodes }, size);
     expect(frame).toMatch(new RegExp(`key +value +${nodes.map(({ id }) => `n?${id}`).join(' +')} │`));
     expectWellFormed(frame, size);
   });
@@ -288,7 +288,7 @@ describe('the log panel', () => {
   test('distinguishes compacted, committed, uncommitted and missing entries', async () => {
     const { session } = await openSession(1);
     const nodes = [{ ...createNode(5, 6, 6), firstIndex: 5 }];
-    expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE_TERMINAL)).toContain('░░░  1 ▌(2)  · ');
+    expect(drawScreen({ ...session.getState(), nodes }, LARGE_TERMINAL)).toContain('░░░  1 ▌(2)  · ');
   });
 
   test('shows no follower ahead of its leader, even if the status of the follower is newer', async () => {
@@ -309,21 +309,21 @@ test('the history is shown as partly checked if the executor missed the start of
   const lateExecutor = new Executor(cluster);
   const { verdict } = lateExecutor.summary;
   await lateExecutor.close();
-  expect([session.getSnapshot().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
+  expect([session.getState().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
 });
 
 test('a session keeps the same snapshot object while nothing changes', async () => {
   const { session, draw } = await openSession(3);
   await draw(LARGE_TERMINAL);
-  const snapshot = session.getSnapshot();
+  const snapshot = session.getState();
   await draw(LARGE_TERMINAL);
-  expect(session.getSnapshot()).toBe(snapshot);
+  expect(session.getState()).toBe(snapshot);
 });
 
 test('a node without a quorum does not flood the event list with repeated events', async () => {
   const { session, type, draw } = await openSession(3);
   await type('2c3c', 10_000);
   await draw(SMALL_TERMINAL);
-  const texts = session.getSnapshot().events.map(({ text }) => text);
+  const texts = session.getState().events.map(({ text }) => text);
   expect(texts.slice(texts.indexOf('steps down: lost its quorum')).length).toBeLessThan(6);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { formatJsonLine, formatPlainLine, runPlain, type LineOutput } from '../../../src/demo/tui/plain.ts';
+import { formatJsonLine, formatPlainLine, startPrintingEvents, type LineOutput } from '../../../src/demo/tui/plain.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 
 class FakeOutput implements LineOutput {
@@ -28,7 +28,7 @@ describe('runPlain()', () => {
   it('writes one line for each event of verbosity level 0 or 1, until it is stopped', () => {
     const cluster = new FakeCluster(5);
     const out = new FakeOutput();
-    const stop = runPlain(cluster, { json: false, out });
+    const stop = startPrintingEvents(cluster, { json: false, out });
     cluster.setUpGoldenScene();
     stop();
     cluster.emit(1, 1, 'role', 'too late');
@@ -46,7 +46,7 @@ describe('runPlain()', () => {
   it('writes JSON lines that escape all non-ASCII characters without losing any', () => {
     const cluster = new FakeCluster(3);
     const out = new FakeOutput();
-    runPlain(cluster, { json: true, out });
+    startPrintingEvents(cluster, { json: true, out });
     const text = 'set x \u001b]52;c;QQ==\u0007\u009b31m\u202e漢\ud83d';
     cluster.emit(3, 2, 'drop', text);
     expect(out.text).toMatch(/^[\u0020-\u007e]+\n$/);
@@ -63,7 +63,7 @@ describe('runPlain()', () => {
   it('drops and counts events while the reader is behind', () => {
     const cluster = new FakeCluster(3);
     const out = new FakeOutput();
-    runPlain(cluster, { json: false, out });
+    startPrintingEvents(cluster, { json: false, out });
     out.isFull = true;
     for (let i = 0; i < 1500; i++) cluster.emit(1, 1, 'role', `event ${i}`);
     expect(out.text.trim().split('\n')).toHaveLength(1);

@@ -3,25 +3,25 @@ import { stripVTControlCharacters } from 'node:util';
 import { renderToString } from 'ink';
 import { createElement } from 'react';
 import { onTestFinished } from 'vitest';
-import { countKeyRows, Screen } from '../../../src/demo/tui/components/screen.tsx';
+import { countKeyspaceRows, Screen } from '../../../src/demo/tui/components/screen.tsx';
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import type { Size } from '../../../src/demo/tui/layout.ts';
-import { Session } from '../../../src/demo/tui/session.ts';
-import type { Snapshot } from '../../../src/demo/tui/snapshot.ts';
+import { DashboardSession } from '../../../src/demo/tui/session.ts';
+import type { DashboardState } from '../../../src/demo/tui/snapshot.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 export const SMALL_TERMINAL: Size = { width: 80, height: 24 };
 export const LARGE_TERMINAL: Size = { width: 120, height: 40 };
 
-export function drawScreen(snapshot: Snapshot, terminal: Size): string {
-  const screen = createElement(Screen, { snapshot, terminal });
+export function drawScreen(dashboard: DashboardState, terminal: Size): string {
+  const screen = createElement(Screen, { dashboard, terminal });
   return stripVTControlCharacters(renderToString(screen, { columns: terminal.width }));
 }
 
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
 export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory') {
   const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine });
-  const session = new Session(cluster, () => undefined);
+  const session = new DashboardSession(cluster, () => undefined);
   session.subscribe(() => undefined);
   onTestFinished(async () => {
     await session.close();
@@ -36,10 +36,10 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
   const draw = async (terminal: Size): Promise<string> => {
     // The number of key rows depends on the snapshot, and changing it triggers a new read, so repeat until the screen is stable.
     for (let round = 0; round < 3; round++) {
-      session.setKeyRowCount(countKeyRows({ snapshot: session.getSnapshot(), terminal }));
+      session.setKeyspaceRowCount(countKeyspaceRows({ dashboard: session.getState(), terminal }));
       await new Promise((resolve) => setImmediate(resolve));
     }
-    return drawScreen(session.getSnapshot(), terminal);
+    return drawScreen(session.getState(), terminal);
   };
   await type('');
   return { cluster, session, type, draw };

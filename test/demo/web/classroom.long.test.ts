@@ -22,7 +22,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   let requests: string[] = [];
   let errors: Error[] = [];
 
-  async function openPage(fragment: string, address = server.addresses[0]): Promise<Page> {
+  async function openPage(fragment: string, address = server.urls[0]): Promise<Page> {
     const page = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
     page.on('request', (request) => requests.push(request.url()));
     page.on('pageerror', (error) => errors.push(error));
@@ -49,7 +49,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   test('the teacher sees the first vote of each student, and then reveals the answer', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
-    await teacher.getByRole('img', { name: `QR code of ${server.addresses[0]}` }).waitFor();
+    await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
     await teacher.reload();
     await teacher.getByLabel('Question').selectOption(STEP_NAME);
@@ -67,7 +67,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
     await ben.reload();
     await clickChoice(ben, 0);
-    await ben.goto(`${server.addresses[0]}#free`);
+    await ben.goto(`${server.urls[0]}#free`);
     await teacher.getByText('1 outside the tour').waitFor();
     expect(await readVotes()).toEqual(expectedVotes);
     expect(await votesRegion.innerText()).toContain('2 of 2 have answered');

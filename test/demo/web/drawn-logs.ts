@@ -22,8 +22,8 @@ export interface DrawnLog {
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', '#x27': "'" };
 
 /** Renders the table of logs for a frame, and returns its rows by server id. */
-export function drawLogs(trace: Trace, frameIndex: number, isInitiallyUnfolded = false): ReadonlyMap<number, DrawnLog> {
-  const props = { trace, frameIndex, isInitiallyUnfolded, selection: undefined, onSelect: () => undefined };
+export function drawLogs(trace: Trace, frameIndex: number, isInitiallyExpanded = false): ReadonlyMap<number, DrawnLog> {
+  const props = { trace, frameIndex, isInitiallyExpanded, selection: undefined, onSelect: () => undefined };
   const html = renderToStaticMarkup(createElement(Logs, props));
   const headings = Array.from(html.matchAll(/class="(?:index|fold)">(\d*)/g), ([, text]) => Number(text));
   const rows = html.matchAll(/<tr data-log="(\d+)"(.*?)<\/tr>/g);

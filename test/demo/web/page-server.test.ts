@@ -29,7 +29,7 @@ afterEach(() => server.close());
 
 function send(method: string, path: string, headers: Record<string, string> = {}): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    request(server.addresses[0] + path, { method, headers, agent: false }, resolve)
+    request(server.urls[0] + path, { method, headers, agent: false }, resolve)
       .on('error', reject)
       .end();
   });
@@ -56,7 +56,7 @@ async function readSummary(): Promise<unknown> {
 }
 
 test('serves the page with the attribute that enables classroom reports', async () => {
-  expect(await (await fetch(server.addresses[0])).text()).toContain('<html data-classroom');
+  expect(await (await fetch(server.urls[0])).text()).toContain('<html data-classroom');
 });
 
 test('counts only the first answer of each student, and remembers the solved levels', async () => {
@@ -117,7 +117,7 @@ test('rejects hostile requests, which change nothing', async () => {
   ];
   for (const [status, ...args] of cases)
     expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
-  const socket = connect(Number(new URL(server.addresses[0]).port), '127.0.0.1');
+  const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
   expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
   expect(await readSummary()).toMatchObject({ learnerCount: 0 });
 });
@@ -146,7 +146,7 @@ async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Prom
 }
 
 async function openSocket(): Promise<Socket> {
-  const socket = connect(Number(new URL(server.addresses[0]).port), '127.0.0.1');
+  const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
   onTestFinished(() => void socket.destroy());
   await once(socket, 'connect');
   // The server may reset a connection that it ends.

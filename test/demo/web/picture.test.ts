@@ -145,9 +145,9 @@ test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other
     const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
     const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
     expect(points).toHaveLength(pending.length);
-    for (const { centre, halfWidth, halfHeight } of labels)
+    for (const { center, halfWidth, halfHeight } of labels)
       expect(
-        points.filter(([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8),
+        points.filter(([x, y]) => Math.abs(x - center[0]) < halfWidth + 5 && Math.abs(y - center[1]) < halfHeight + 8),
       ).toEqual([]);
     const distances = points.flatMap(([x, y], i) => points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)));
     expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);

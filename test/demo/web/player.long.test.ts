@@ -1,12 +1,12 @@
 /** Plays every lesson with only what the page offers: its buttons, and the moments at which it pauses. */
 import { afterEach, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
-import { isAction } from '../../../src/demo/lessons/level.ts';
+import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import {
-  createPartition,
+  createPartitionCommand,
   listClusterActions,
   listLinkActions,
   listMessageActions,
@@ -33,7 +33,7 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
     ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
     ...ids.flatMap((from) => ids.flatMap((to) => listLinkActions(from, to))),
   ];
-  return [...actions.map(({ command }) => command), ...sides.map((side) => createPartition(scene, ids, side))];
+  return [...actions.map(({ command }) => command), ...sides.map((side) => createPartitionCommand(scene, ids, side))];
 }
 
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
@@ -50,7 +50,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
     };
     for (const line of solution) {
-      if (!isAction(line)) {
+      if (!actsOnCluster(line)) {
         shouldRunFirst = true;
         continue;
       }
@@ -61,7 +61,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
       const command = formatAction(parseAction(line));
       const offeredCommands = listOfferedCommands(player.view);
       expect(offeredCommands.map(removeNextKeyword)).toContain(removeNextKeyword(command));
-      await player.move(offeredCommands.includes(command) ? command : removeNextKeyword(command));
+      await player.runCommand(offeredCommands.includes(command) ? command : removeNextKeyword(command));
       expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED_NOTICE);
     }
     await playUntil(() => player.view.isSolved);
@@ -82,5 +82,5 @@ test.each(TOUR)('the tour plays "$title" to its end', async (lesson) => {
   if (!player.view.isSolved) await player.predict(lesson.question?.correctKey);
   while (player.view.isPlaying) await player.tick(100);
   expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
-  if (lesson.solution.some((line) => !isAction(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
+  if (lesson.solution.some((line) => !actsOnCluster(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
 });

@@ -1,7 +1,7 @@
 /** Drives the headless player as the page does. */
 import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
-import { isAction } from '../../../src/demo/lessons/level.ts';
+import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
@@ -21,7 +21,7 @@ const LEVEL_WITH_RULE_OFF = defined(
 describe('a level', () => {
   test('is solved by its moves, and is unsolved again after undo', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
-    for (const line of FIRST_LEVEL.solution.filter(isAction)) await player.move(line);
+    for (const line of FIRST_LEVEL.solution.filter(actsOnCluster)) await player.runCommand(line);
     expect(player.view.isSolved).toBe(false);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
@@ -43,20 +43,20 @@ describe('a level', () => {
   test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
-    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
+    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
-    await player.move('power cut');
+    await player.runCommand('power cut');
     expect(player.view.notice).toContain('not among the tools');
   });
 
   test('says that time is paused after a move, and a hint replaces any notice', async () => {
     const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
-    await player.move('crash n1');
+    await player.runCommand('crash n1');
     expect(player.view.notice).toBe(PAUSED_NOTICE);
     await playUntilPaused(player);
     expect(player.view.notice).toContain('send a write to n5');
-    await player.hint();
+    await player.showNextHint();
     expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
   });
 
@@ -103,7 +103,7 @@ test('a page of the tour waits for the prediction', async () => {
 describe('time', () => {
   test('steps back and forth over the same moments, and a move in the past discards the future', async () => {
     const player = await openPlayer('free');
-    await player.move('set x 1');
+    await player.runCommand('set x 1');
     const timesMs = [];
     for (let i = 0; i < 4; i++) {
       await player.step(1);
@@ -114,9 +114,9 @@ describe('time', () => {
     expect(player.view.nowMs).toBeLessThan(at(timesMs, 3));
     await player.step(1);
     expect(player.view.nowMs).toBeCloseTo(at(timesMs, 3));
-    await player.move('crash n1');
+    await player.runCommand('crash n1');
     player.seek(at(timesMs, 0));
-    await player.move('crash n2');
+    await player.runCommand('crash n2');
     expect(player.view.endMs).toBeCloseTo(at(timesMs, 0));
     const crashedServers = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
     expect(crashedServers?.map(({ id }) => id)).toEqual([2]);
@@ -139,7 +139,7 @@ describe('a link', () => {
     async (address) => {
       const player = await openPlayer(address);
       for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
-        await player.move(command);
+        await player.runCommand(command);
         for (let i = 0; i < 12; i++) await player.tick(100);
       }
       const link = defined(await player.share(), 'link');

@@ -23,5 +23,5 @@ export async function playUntilPaused(player: Player): Promise<void> {
 /** Requests hints until every step of the solution has been performed. */
 export async function revealSolution(player: Player): Promise<void> {
   const { hints = [], solution = [] } = player.view.scene?.lesson ?? {};
-  while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.hint();
+  while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.showNextHint();
 }

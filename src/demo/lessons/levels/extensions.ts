@@ -52,9 +52,9 @@ run until equal`,
 # text: In "Two leaders, two terms", a stale leader never stepped down, and its clients would have waited in vain. With **check-quorum**, a leader watches whether a majority still responds. Make n1 step down, although it never sees a higher term.
 # goal: follower n1
 # hint: n1 counts the servers that respond to its heartbeats, and itself.
-# hint: Do what gave you two leaders before: isolate n1, and let time run.
+# hint: As in "Two leaders, two terms", isolate n1, and let time run.
 # try: isolate n5 => Three followers still respond. With n1, they are a majority.
-# why: No majority responded for an election timeout, so n1 stepped down, still in term 1. Its clients can now look for another leader instead of waiting. This helps availability only: a leader that is paused notices nothing, so reads still need a majority.
+# why: No majority responded for an election timeout, so n1 stepped down, still in term 1. Its clients can now look for another leader instead of waiting. This helps availability only: a paused leader cannot step down, so reads still need a majority.
 # rule: Ongaro's thesis §6.2
 run until leader n1
 run 100ms

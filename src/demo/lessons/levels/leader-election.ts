@@ -25,7 +25,7 @@ run until leader n2`,
 # hint: A leader steps down when it sees a higher term.
 # hint: n1 must keep running, but must not hear of the next election.
 # hint: Isolate n1, and let time run.
-# try: crash n1 => n2 leads now, but a crashed server is no leader. It will restart as a follower.
+# try: crash n1 => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
 # try: isolate n2 => n2 becomes a candidate, but gets no vote except its own.
 # why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
 # rule: Raft §5.2

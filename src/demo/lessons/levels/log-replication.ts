@@ -52,12 +52,12 @@ run until write committed`,
 # text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower without that entry rejects the request. Make n1 reject one, and then get its log repaired.
 # goal: n1 rejected AppendEntries
 # goal: equal
-# hint: The nextIndex of n2 for n1 is 3. So n2 will name the entry at index 2, which n1 has.
+# hint: On n2, the nextIndex for n1 is 3. So n2 will send prevLogIndex 2, and n1 has that entry.
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
-# try: heal => The log is repaired, but without a rejection: n2 named index 2 with term 1, and there the logs agree.
-# close: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because it named an entry that n1 had. Start again, and change the leader before you heal the network.
-# why: n1 had no entry with the index and term that the leader named. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
+# try: heal => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
+# close: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
+# why: n1 had no entry that matched prevLogIndex and prevLogTerm. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # rule: Raft §5.3
 run until leader n1
 set x 1 via n1

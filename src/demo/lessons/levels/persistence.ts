@@ -7,8 +7,8 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # text: The store has \`x=1\`, and replies to n1 are slow. The buttons under this text belong to a client that retries a command, with the same serial number, if the leader crashes before it responds. **In this level, the state machine ignores serial numbers.** Make that client delete x, and be told that x did not exist.
 # goal: violated Linearizability
 # hint: The second of two deletes finds no x. So the first attempt has to survive in the log, while the client gets no response to it.
-# hint: Press \`del x\` under the text, and run. (The button of a selected server sends it only once.) Time stops when a follower has the entry.
-# hint: At that stop, select n1 and crash it. Then keep running: n2 is elected, and the client sends its retry there.
+# hint: Press \`del x\` under the text, and let time run. (A selected server’s button does not retry.) Time stops when a follower has the entry.
+# hint: When time stops, select n1 and crash it. Then keep running: n2 is elected, and the client sends its retry there.
 # try: del x; run until ok; crash n1 => The client already had its response, so it had no reason to retry. Reset, and crash n1 as soon as a follower has the entry.
 # try: del x; crash n1 => n1 crashed before it sent the entry, so only the retry is applied. Reset, and let time run until a follower has the entry.
 # try: crash n1; del x => The command reached only the new leader, so it is in the log once. Reset, and send it while n1 leads.

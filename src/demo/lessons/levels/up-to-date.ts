@@ -12,7 +12,7 @@ export const UP_TO_DATE_LEVELS: readonly string[] = [
 # try: set x 2 via n1; run until ok; crash n1 => The new leader has \`x=2\`, because it received the entry like everyone else. Keep the entry away from it.
 # try: isolate n3; set x 2 via n1; run until ok; heal => n1 still leads, and sends n3 the entry that it missed. n3 has to win an election before that.
 # close: n1 committed 3; n3 lacks entry 3 of term 1 => The entry at index 3 is committed, and n3 lacks it. Now n3 has to win an election, with the vote of n2.
-# why: n2 had the committed entry, and still voted for a candidate without it. Entries flow only from leaders to followers, so a leader cannot fetch what it lacks: it overwrites it.
+# why: n2 had the committed entry, and still voted for a candidate without it. Entries flow only from leaders to followers, so a leader cannot fetch an entry that it lacks, and overwrites that entry instead.
 # rule: Raft §5.4.1: a voter denies its vote if its own log is more up-to-date than the candidate’s
 run until leader n1
 set x 1 via n1

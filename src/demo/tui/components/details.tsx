@@ -5,17 +5,17 @@ import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
 import type { Size } from '../layout.ts';
 import { alignLeft, clip, formatNode, makePrintable, wrap } from '../text.ts';
-import { type AreaProps, Lines, Muted, Panel, Span } from './theme.tsx';
+import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
-const NAME_COLUMNS = 13;
-const BAR_COLUMNS = 6;
+const NAME_WIDTH = 13;
+const BAR_WIDTH = 6;
 
 type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
 type Row = string | readonly [name: string, value: string | number];
 
 /** Shows the details of a node. For a node that is not running, it shows the last status that the node reported. */
-export function Details({ snapshot: { inspectedNode }, ...size }: AreaProps): ReactNode {
+export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProps): ReactNode {
   if (inspectedNode === undefined) return undefined;
   const { id, state, reason, threadId, client, status } = inspectedNode;
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
@@ -23,7 +23,7 @@ export function Details({ snapshot: { inspectedNode }, ...size }: AreaProps): Re
     .join(' · ');
   const problemText = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
   const warnings = problemText === '' ? [] : wrap(problemText, size.width - 4, 2);
-  const lists = status === undefined ? [] : arrangeLists(status, size.width);
+  const lists = status === undefined ? [] : arrangeColumns(status, size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),
     height: size.height - 2 - warnings.length,
@@ -40,7 +40,7 @@ export function Details({ snapshot: { inspectedNode }, ...size }: AreaProps): Re
   );
 }
 
-function arrangeLists(status: Status, width: number): readonly (readonly Row[])[] {
+function arrangeColumns(status: Status, width: number): readonly (readonly Row[])[] {
   const [raft, storage, entries] = [listRaftState(status), listStorage(status), listEntries(status)];
   return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
 }
@@ -56,8 +56,8 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
           </Span>
         ) : (
           <Box key={position}>
-            <Muted> {alignLeft(row[0], NAME_COLUMNS - 1)}</Muted>
-            <Span>{clip(String(row[1]), width - NAME_COLUMNS - 1)}</Span>
+            <Muted> {alignLeft(row[0], NAME_WIDTH - 1)}</Muted>
+            <Span>{clip(String(row[1]), width - NAME_WIDTH - 1)}</Span>
           </Box>
         ),
       )}
@@ -84,7 +84,7 @@ function listRaftState({ raft, local }: Status): readonly Row[] {
     `n${id}`,
     `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
   ]);
-  return [...commonRows, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progressRows];
+  return [...commonRows, `${alignLeft('As leader', NAME_WIDTH)}nextIndex matchIndex`, ...progressRows];
 }
 
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
@@ -93,11 +93,11 @@ function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine 
     ['log file', `${formatBytes(walBytes)}, disk ${storage}`],
     ['snapshot', snapshotIndex === 0 ? 'none yet' : `up to index ${snapshotIndex}`],
     ['keys', `${keys} at revision ${revision}`],
-    ...listEngine(engine),
+    ...listEngineStats(engine),
   ];
 }
 
-function listEngine(engine: EngineStats): readonly Row[] {
+function listEngineStats(engine: EngineStats): readonly Row[] {
   if (engine.kind === 'memory') return [['in memory', `${engine.versions} versions, ${formatBytes(engine.bytes)}`]];
   const { memtableBytes, memtableBytesMax, pressurePercent } = engine;
   const levels = engine.levels.slice(0, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1);
@@ -123,5 +123,5 @@ function listEntries({ local }: Status): readonly Row[] {
 }
 
 function drawBar(fraction: number): string {
-  return '█'.repeat(Math.min(BAR_COLUMNS, Math.ceil(fraction * BAR_COLUMNS))).padEnd(BAR_COLUMNS, '░');
+  return '█'.repeat(Math.min(BAR_WIDTH, Math.ceil(fraction * BAR_WIDTH))).padEnd(BAR_WIDTH, '░');
 }

@@ -2,12 +2,12 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { alignLeft, alignRight, wrap } from '../text.ts';
-import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
+import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /** The panel of events. A long event takes two lines. */
-export function Events({ snapshot, ...size }: AreaProps): ReactNode {
+export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const rowCount = size.height - 2;
-  const latestEvents = snapshot.events.slice(-rowCount);
+  const latestEvents = dashboard.events.slice(-rowCount);
   const timeWidth = Math.max(4, ...latestEvents.map(({ atMs }) => formatSeconds(atMs).length));
   const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;
   const lines = latestEvents.flatMap(({ atMs, node, text, tone }) => {

@@ -1,14 +1,14 @@
-/** The lines at the bottom: a notice, the hotkeys, and the other keys or the line that is being typed. */
+/** The lines at the bottom of the screen. They show a notice, the hotkeys, and either the navigation keys or the user's input. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
-import type { Controls } from '../snapshot.ts';
+import type { UiState } from '../snapshot.ts';
 import { makePrintable, measureWidth, wrap } from '../text.ts';
-import { Accent, Lines, Muted, type RowProps, Span, SpaceBetween } from './theme.tsx';
+import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;
 
-const OTHER_KEYS: readonly Hint[] = [
+const NAVIGATION_KEYS: readonly Hint[] = [
   { key: '←→', label: 'node' },
   { key: 'Enter', label: 'details' },
   { key: ':', label: 'command' },
@@ -19,13 +19,13 @@ const OTHER_KEYS: readonly Hint[] = [
   { key: 'q', label: 'quit' },
 ];
 
-export function countFooterRows({ snapshot, width }: RowProps): number {
-  return wrapNotice(snapshot.controls, width).length + (snapshot.summary.time === undefined ? 2 : 3);
+export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
+  return wrapNotice(dashboard.uiState, width).length + (dashboard.summary.time === undefined ? 2 : 3);
 }
 
 /** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
-export function Footer({ snapshot: { controls, selectedNodeId, summary }, width }: RowProps): ReactNode {
-  const { input, notice } = controls;
+export function Footer({ dashboard: { uiState, selectedNodeId, summary }, width }: FixedWidthProps): ReactNode {
+  const { input, notice } = uiState;
   const { time } = summary;
   const gap = width >= 100 ? '    ' : '  ';
   const timeKeys = TIME_KEYS.map((hint) =>
@@ -33,7 +33,7 @@ export function Footer({ snapshot: { controls, selectedNodeId, summary }, width 
   );
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
-      <Lines lines={wrapNotice(controls, width)} tone={notice?.tone ?? 'plain'} bold />
+      <Lines lines={wrapNotice(uiState, width)} tone={notice?.tone ?? 'plain'} bold />
       <SpaceBetween>
         {drawHints(HOTKEYS, gap)}
         <Span>
@@ -42,7 +42,7 @@ export function Footer({ snapshot: { controls, selectedNodeId, summary }, width 
         </Span>
       </SpaceBetween>
       {time !== undefined && drawHints(timeKeys, gap)}
-      {input === undefined ? drawHints(OTHER_KEYS, gap) : drawPrompt(input, width - 2)}
+      {input === undefined ? drawHints(NAVIGATION_KEYS, gap) : drawPrompt(input, width - 2)}
     </Box>
   );
 }
@@ -60,7 +60,7 @@ function drawHints(hints: readonly Hint[], gap: string): ReactNode {
   );
 }
 
-function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: number): ReactNode {
+function drawPrompt({ kind, text }: NonNullable<UiState['input']>, width: number): ReactNode {
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
   const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
@@ -77,6 +77,6 @@ function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: numbe
   );
 }
 
-function wrapNotice({ notice }: Controls, width: number): readonly string[] {
+function wrapNotice({ notice }: UiState, width: number): readonly string[] {
   return notice === undefined ? [] : wrap(notice.text, width - 2, 3);
 }

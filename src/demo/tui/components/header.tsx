@@ -1,9 +1,12 @@
-/** The two lines at the top: the health of the cluster, and what its clients have seen. */
+/**
+ * The two lines at the top of the screen. They show the health of the cluster, and whether the history of requests is
+ * linearizable.
+ */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import type { Summary } from '../snapshot.ts';
+import type { ClusterSummary } from '../snapshot.ts';
 import { formatNode } from '../text.ts';
-import { Accent, Muted, type RowProps, Span, SpaceBetween } from './theme.tsx';
+import { Accent, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 
 export const HEADER_ROWS = 2;
@@ -16,8 +19,8 @@ const VERDICT_LABELS = {
 };
 
 /** The header. It shows throughput too if there is no room for the chart. */
-export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasChart: boolean }): ReactNode {
-  const { summary, nodes } = snapshot;
+export function Header({ dashboard, width, hasChart }: FixedWidthProps & { readonly hasChart: boolean }): ReactNode {
+  const { summary, nodes } = dashboard;
   const { leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
   const health = leader === 0 ? 'NO LEADER' : nodes.some(({ faults }) => faults.length > 0) ? 'DEGRADED' : 'HEALTHY';
   const isWide = width >= 105;
@@ -41,7 +44,7 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
             <Muted>{isWide ? 'writes acknowledged ' : 'acked '} </Muted>
             {VERDICT_LABELS[verdict]}{' '}
           </Span>
-          {!hasChart && <Sparkline snapshot={snapshot} width={isWide ? 16 : 6} />}
+          {!hasChart && <Sparkline dashboard={dashboard} width={isWide ? 16 : 6} />}
         </Box>
         {clientAddress !== '' && <Metric name={isWide ? 'client port' : 'client'} value={clientAddress} />}
       </SpaceBetween>
@@ -58,7 +61,7 @@ function Metric({ name, value }: { readonly name: string; readonly value: string
   );
 }
 
-function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }): ReactNode {
+function VirtualTime({ time }: { readonly time: NonNullable<ClusterSummary['time']> }): ReactNode {
   const { isRunning, isPast, speed, atMs } = time;
   const speedText = speed === Infinity ? 'max' : speed < 1 ? `1/${Math.round(1 / speed)}×` : `${speed}×`;
   return (
@@ -70,7 +73,7 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
   );
 }
 
-function describeRealCluster({ baseDelayMs = 0, transport }: Summary, isWide: boolean): string {
+function describeRealCluster({ baseDelayMs = 0, transport }: ClusterSummary, isWide: boolean): string {
   const isTcp = transport === 'tcp';
   if (!isWide) return `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${isTcp ? ', TCP' : ''}`;
   const transportName = isTcp ? 'TCP' : 'MessageChannel';

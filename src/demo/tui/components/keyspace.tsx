@@ -4,24 +4,24 @@ import type { ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import type { KeyRow, KeyspaceView } from '../keyspace.ts';
-import type { Snapshot } from '../snapshot.ts';
+import type { DashboardState } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../text.ts';
-import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
+import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /** A replica's column shows values if it is at least this wide. A narrower column shows only `≠`. */
 const WIDE_REPLICA_WIDTH = 6;
-const KEY_AND_VALUE_COLUMNS_PREFERRED = 22;
-const KEY_AND_VALUE_COLUMNS_MIN = 15;
+const KEY_AND_VALUE_WIDTH_PREFERRED = 22;
+const KEY_AND_VALUE_WIDTH_MIN = 15;
 
-/** Returns the minimum width of the panel. Each replica needs a column for its id and a space. */
-export function measureKeyspace({ nodes }: Snapshot): number {
-  return 4 + KEY_AND_VALUE_COLUMNS_MIN + nodes.reduce((sum, { id }) => sum + ` ${id}`.length, 0);
+/** Returns the minimum width of the panel. Each replica's column must be wide enough for its id plus a space. */
+export function getKeyspaceMinWidth({ nodes }: DashboardState): number {
+  return 4 + KEY_AND_VALUE_WIDTH_MIN + nodes.reduce((sum, { id }) => sum + ` ${id}`.length, 0);
 }
 
-export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
-  const { keyspace, nodes, controls } = snapshot;
+export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNode {
+  const { keyspace, nodes, uiState } = dashboard;
   const rows = [keyspace.pinnedRow ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
-  const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_PREFERRED) / nodes.length);
+  const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_WIDTH_PREFERRED) / nodes.length);
   const headings = nodes.map(({ id }) =>
     ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(widthPerReplica >= WIDE_REPLICA_WIDTH ? WIDE_REPLICA_WIDTH : 0),
   );
@@ -31,7 +31,7 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
     Math.max(8, ...rows.map(({ key }) => measureWidth(key) + 3)),
   );
   const valueWidth = availableWidth - keyWidth;
-  const filter = clip(makePrintable(controls.filter), 10);
+  const filter = clip(makePrintable(uiState.filter), 10);
   return (
     <Panel
       title={filter === '' ? 'Keyspace' : `Keys /${filter}`}

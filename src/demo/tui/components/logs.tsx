@@ -4,12 +4,12 @@ import { chooseColumns, type LogColumn } from '../log-window.ts';
 import { findTerm } from '../queries.ts';
 import type { NodeSummary } from '../snapshot.ts';
 import { alignCenter } from '../text.ts';
-import { Muted, type RowProps, Span, getTermStyle } from './theme.tsx';
+import { Muted, type FixedWidthProps, Span, getTermStyle } from './theme.tsx';
 
 const COMMIT_BAR = '▌';
 
 /** The columns that all logs share. Each cell is followed by a space, or by the bar that marks the commitIndex. */
-export interface LogPlan {
+export interface LogLayout {
   readonly columns: readonly LogColumn[];
   readonly cellWidth: number;
   /** The spaces that fill the row after the last column. */
@@ -17,14 +17,14 @@ export interface LogPlan {
 }
 
 /** Chooses cells that are wide enough for every index and term, and as many columns as fit into `width`. */
-export function planLogs(nodes: readonly NodeSummary[], width: number): LogPlan {
+export function layOutLogs(nodes: readonly NodeSummary[], width: number): LogLayout {
   const cellWidth = Math.max(...nodes.flatMap(({ lastIndex, term }) => [`${lastIndex}`.length, `(${term})`.length]));
   const count = Math.floor(width / (cellWidth + 1));
   return { columns: chooseColumns(nodes, count), cellWidth, padding: ' '.repeat(width % (cellWidth + 1)) };
 }
 
-/** Returns the indexes above the logs. */
-export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string {
+/** Returns the header row, which shows the log index of each column. */
+export function formatIndexes({ columns, cellWidth, padding }: LogLayout): string {
   return columns.map((column) => `${alignCenter(column === 'gap' ? '' : column, cellWidth)} `).join('') + padding;
 }
 
@@ -32,8 +32,8 @@ export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string 
  * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache small, a
  * log row contains no constantly changing numbers such as indexes, so the same few texts are measured again and again.
  */
-export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly logs: LogPlan }): ReactNode {
-  const { columns, cellWidth, padding } = logs;
+export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; readonly logs: LogLayout }): ReactNode {
+  const { columns, cellWidth, padding } = logLayout;
   // If the commitIndex is hidden in a gap, the bar follows that gap.
   const firstUncommitted = columns.findIndex((column) => column !== 'gap' && column > node.commitIndex);
   const barPosition = columns.includes(node.commitIndex) ? columns.indexOf(node.commitIndex) : firstUncommitted - 1;
@@ -62,8 +62,8 @@ function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode
 }
 
 /** Explains the symbols in the logs. */
-export function LogLegend({ snapshot, width }: RowProps): ReactNode {
-  const hasSnapshot = snapshot.nodes.some(({ firstIndex }) => firstIndex > 1);
+export function LogLegend({ dashboard, width }: FixedWidthProps): ReactNode {
+  const hasSnapshot = dashboard.nodes.some(({ firstIndex }) => firstIndex > 1);
   const legendItems = [
     ...(hasSnapshot ? ['░ snapshot'] : []),
     ...(hasSnapshot && width < 100 ? [] : ['cell = term']),

@@ -5,26 +5,26 @@ import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
-import { formatIndexes, LogLegend, LogRow, planLogs } from './logs.tsx';
-import { Muted, Panel, ROLE_STYLES, type RowProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
+import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
+import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
-const CARD_COLUMNS_MAX = 40;
+const CARD_WIDTH_MAX = 40;
 const PROGRESS_HEADING = ' matchIndex nextIndex';
 
 /** A row of cards, one for each node. */
-export function NodeCards({ snapshot, width }: RowProps): ReactNode {
-  const cardWidth = Math.min(CARD_COLUMNS_MAX, Math.floor((width + 1) / snapshot.nodes.length) - 1);
+export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
+  const cardWidth = Math.min(CARD_WIDTH_MAX, Math.floor((width + 1) / dashboard.nodes.length) - 1);
   return (
     <Box flexShrink={0} columnGap={1} height={CARD_ROWS}>
-      {snapshot.nodes.map((node) => (
-        <NodeCard key={node.id} node={node} snapshot={snapshot} width={cardWidth} />
+      {dashboard.nodes.map((node) => (
+        <NodeCard key={node.id} node={node} dashboard={dashboard} width={cardWidth} />
       ))}
     </Box>
   );
 }
 
-function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSummary }): ReactNode {
-  const isSelected = node.id === snapshot.selectedNodeId;
+function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node: NodeSummary }): ReactNode {
+  const isSelected = node.id === dashboard.selectedNodeId;
   const { symbol, name, tone } = ROLE_STYLES[node.role];
   return (
     <Panel
@@ -33,7 +33,7 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
       tone={isSelected ? 'action' : tone === 'plain' ? 'muted' : tone}
       borderStyle={isSelected ? 'bold' : 'round'}
       width={width}
-      flexGrow={width < CARD_COLUMNS_MAX ? 1 : 0}
+      flexGrow={width < CARD_WIDTH_MAX ? 1 : 0}
     >
       <SpaceBetween>
         <Span tone={tone} bold={node.role === 'leader'}>{`${symbol} ${name}`}</Span>
@@ -44,7 +44,7 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
       {drawField('commitIndex', node.commitIndex)}
       {drawField('lastApplied', node.lastApplied)}
       {drawField('votedFor', formatNode(node.votedFor))}
-      {snapshot.summary.time === undefined
+      {dashboard.summary.time === undefined
         ? drawField('thread', node.threadId ?? '–')
         : drawField('last index', node.lastIndex)}
     </Panel>
@@ -61,24 +61,24 @@ function drawField(name: string, value: string | number): ReactNode {
 }
 
 /** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
-export function NodeTable({ snapshot, width, layout }: RowProps & { readonly layout: Layout }): ReactNode {
-  const { nodes, selectedNodeId } = snapshot;
+export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { readonly layout: Layout }): ReactNode {
+  const { nodes, selectedNodeId } = dashboard;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
-  const hasThreads = snapshot.summary.time === undefined;
+  const hasThreads = dashboard.summary.time === undefined;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
   const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = layout.hasCards || width >= 115;
-  const logs = planLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
+  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
-      note={<LogLegend snapshot={snapshot} width={width} />}
+      note={<LogLegend dashboard={dashboard} width={width} />}
     >
       <Box>
         <Muted>{headings}</Muted>
-        <Muted>{formatIndexes(logs)}</Muted>
+        <Muted>{formatIndexes(logLayout)}</Muted>
         {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
@@ -91,7 +91,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
               {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
             {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
-            <LogRow node={node} logs={logs} />
+            <LogRow node={node} logs={logLayout} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
         ))}

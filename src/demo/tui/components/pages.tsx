@@ -4,16 +4,16 @@ import type { ReactNode } from 'react';
 import { HOTKEYS, MENU } from '../actions.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import { alignLeft } from '../text.ts';
-import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
+import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
-type HelpRow = readonly [term: string, meaning: string];
+type HelpRow = readonly [syntax: string, meaning: string];
 
-/** The faults and changes that have no hotkey. */
-export function Menu({ snapshot, ...size }: AreaProps): ReactNode {
+/** The menu lists the faults and membership changes that have no hotkey. */
+export function Menu({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const rows = MENU.map(({ key, label, help }): HelpRow => [key, alignLeft(label, 22) + help]);
   return (
     <Panel
-      title={`Menu for n${snapshot.selectedNodeId}`}
+      title={`Menu for n${dashboard.selectedNodeId}`}
       note={<Muted>←→ node · Esc close</Muted>}
       tone="action"
       {...size}
@@ -29,28 +29,28 @@ const KEY_HELP: readonly HelpRow[] = [
   ['l', 'follow the leader'],
   ['Enter', 'show the state of the node'],
   ['/', 'filter the keyspace'],
-  ['PgUp/Dn', 'scroll it; also Home, End'],
-  ['m', 'links, disk, clock, members'],
+  ['PgUp/Dn', 'scroll keys; also Home, End'],
+  ['m', 'menu of faults and members'],
 ];
 
 const COMMAND_HELP: readonly HelpRow[] = [
   ['set x 1', 'write a key'],
-  ['get x, del x', 'read, delete it'],
+  ['get x, del x', 'read, delete key'],
   ['get x via n2', 'ask one node'],
   ['cas x 1 2', 'compare and set'],
   ['partition n1 | n2', 'split the nodes'],
   ['cut n1>n2', 'cut one link'],
-  ['slow n1>n2 40ms', 'delay it'],
+  ['slow n1>n2 40ms', 'delay one link'],
   ['lossy n1>n2 50%', 'drop messages'],
-  ['disk n1 slow', 'or full, failing'],
+  ['disk n1 slow', 'slow/full/failing'],
   ['add learner', 'add a non-voter'],
   ['promote n6', 'let it vote'],
   ['wipe n1', 'erase its disk'],
-  ['replace n1', 'with a new node'],
+  ['replace n1', 'swap in new node'],
 ];
 
-/** The keys, and examples of commands. */
-export function Help({ width, height }: AreaProps): ReactNode {
+/** The help page lists the hotkeys and examples of commands. */
+export function Help({ width, height }: FixedSizeProps): ReactNode {
   return (
     <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" width={width} height={height}>
       <Box>
@@ -62,13 +62,13 @@ export function Help({ width, height }: AreaProps): ReactNode {
 }
 
 function drawColumn(title: string, rows: readonly HelpRow[], panelHeight: number): ReactNode {
-  const termWidth = 1 + Math.max(...rows.map(([term]) => term.length));
+  const syntaxWidth = 1 + Math.max(...rows.map(([syntax]) => syntax.length));
   return (
     <Box flexDirection="column" flexGrow={1}>
       <Span bold>{title}</Span>
-      {rows.slice(0, panelHeight - PANEL_CHROME_ROWS).map(([term, meaning]) => (
-        <Span key={term}>
-          <Span tone="action">{alignLeft(term, termWidth)}</Span>
+      {rows.slice(0, panelHeight - PANEL_CHROME_ROWS).map(([syntax, meaning]) => (
+        <Span key={syntax}>
+          <Span tone="action">{alignLeft(syntax, syntaxWidth)}</Span>
           {meaning}
         </Span>
       ))}

@@ -6,12 +6,12 @@ import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import type { ReactNode } from 'react';
 import type { Tone } from '../event-text.ts';
 import type { Size } from '../layout.ts';
-import type { NodeSummary, Snapshot } from '../snapshot.ts';
+import type { NodeSummary, DashboardState } from '../snapshot.ts';
 
 /** The props of a component that is given a width and chooses its own height. */
-export type RowProps = Readonly<{ snapshot: Snapshot; width: number }>;
+export type FixedWidthProps = Readonly<{ dashboard: DashboardState; width: number }>;
 /** The props of a component that is given both a width and a height. */
-export type AreaProps = RowProps & Size;
+export type FixedSizeProps = FixedWidthProps & Size;
 
 const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
   plain: undefined,
@@ -49,7 +49,8 @@ export function Muted({ children }: TextProps): ReactNode {
 }
 
 /**
- * Returns the style of a term. The term's colour is the background colour if `isFilled` is true, and otherwise the text colour.
+ * Returns the style of a Raft term. The term's colour is the background colour if `isFilled` is true, and otherwise the text
+ * colour.
  */
 export function getTermStyle(term: number, isFilled: boolean): TextProps {
   const color = `ansi256(${(isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS).at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;
@@ -90,7 +91,7 @@ interface PanelProps extends BoxProps {
   readonly children: ReactNode;
 }
 
-/** A frame with a title and a note in its top edge. */
+/** A box with a border. Its title and its note are drawn in the top border. */
 export function Panel({ title, note, tone = 'muted', children, ...box }: PanelProps): ReactNode {
   return (
     <Box

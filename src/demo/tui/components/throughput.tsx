@@ -1,14 +1,14 @@
 /** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a gap. */
 import type { ReactNode } from 'react';
 import { CHART_ROWS } from '../layout.ts';
-import { Lines, Muted, Panel, type RowProps, Span } from './theme.tsx';
+import { Lines, Muted, Panel, type FixedWidthProps, Span } from './theme.tsx';
 
 const BLOCKS = ' ▁▂▃▄▅▆▇█';
 /** The top of the scale is at least this many writes per second, so that a low load gives short bars. */
 const SCALE_MIN = 5;
 
 /** Draws the throughput chart in a panel of its own. */
-export function ThroughputChart({ snapshot: { throughput, summary }, width }: RowProps): ReactNode {
+export function ThroughputChart({ dashboard: { throughput, summary }, width }: FixedWidthProps): ReactNode {
   const barCount = width - 4;
   const lines = drawBars(throughput.slice(-barCount), CHART_ROWS - 2);
   const note = `${throughput.at(-1) ?? 0} writes/s · load ${summary.loadRate === 0 ? 'off' : `${summary.loadRate}/s`}`;
@@ -20,7 +20,7 @@ export function ThroughputChart({ snapshot: { throughput, summary }, width }: Ro
 }
 
 /** Draws the throughput chart in one line. */
-export function Sparkline({ snapshot: { throughput }, width }: RowProps): ReactNode {
+export function Sparkline({ dashboard: { throughput }, width }: FixedWidthProps): ReactNode {
   return (
     <Span>
       <Span bold>{throughput.at(-1) ?? 0}</Span>

@@ -2,24 +2,24 @@
 import type { ReactNode } from 'react';
 import { wrap } from '../text.ts';
 import type { TourPage } from '../tour.ts';
-import { type AreaProps, Lines, Panel, type RowProps } from './theme.tsx';
+import { type FixedSizeProps, Lines, Panel, type FixedWidthProps } from './theme.tsx';
 
-/** The longest page of the tour has this many cells. */
+/** The length of the longest page of the tour, in character cells. */
 const PAGE_CELLS_MAX = 375;
 
 /**
- * Returns the height of the panel with its frame, or 0 while the panel is hidden. The panel is tall enough for the longest page,
- * so that the other panels keep their size when a page is turned. It takes more than `spareRows` only if the current page needs
- * them.
+ * Returns the height of the panel with its border, or 0 while the panel is hidden. The panel reserves room for the longest page,
+ * so that the other panels keep their size when a page is turned. It exceeds `spareRows` only if the current page does not fit
+ * otherwise.
  */
-export function countTourRows({ snapshot: { tour, controls }, width }: RowProps, spareRows: number): number {
-  if (tour === undefined || controls.page !== undefined) return 0;
+export function countTourRows({ dashboard: { tour, uiState }, width }: FixedWidthProps, spareRows: number): number {
+  if (tour === undefined || uiState.page !== undefined) return 0;
   const longestPageRows = 2 + Math.ceil(PAGE_CELLS_MAX / (width - 4));
   return Math.max(2 + wrapPage(tour, width).length, Math.min(longestPageRows, spareRows));
 }
 
 /** Draws a page of the tour. An instruction to the user is bold. */
-export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode {
+export function TourPanel({ dashboard: { tour }, ...size }: FixedSizeProps): ReactNode {
   if (tour === undefined || size.height === 0) return undefined;
   return (
     <Panel title={tour.title} note={`t ${tour.nextAction} · Esc leave`} tone="action" {...size}>
@@ -28,8 +28,10 @@ export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode
   );
 }
 
-/** Appends the keys to press to an instruction, and breaks the text into lines that fit into the frame. */
-export function wrapPage({ text, command, keys }: TourPage, width: number): readonly string[] {
-  const keyHint = command === undefined ? '' : ` Press ${keys ?? `: and enter "${command}"`}.`;
+/**
+ * Wraps the text of a page to the width of the panel. If the page has a command, it first appends a hint on which keys to press.
+ */
+export function wrapPage({ text, command, hotkeys }: TourPage, width: number): readonly string[] {
+  const keyHint = command === undefined ? '' : ` Press ${hotkeys ?? `: and enter "${command}"`}.`;
   return wrap(text + keyHint, width - 4, Infinity);
 }

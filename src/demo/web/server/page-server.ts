@@ -45,13 +45,13 @@ export interface PageServerOptions {
   readonly host: string;
   /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089. */
   readonly port: number | undefined;
-  /** Another host name of the server, such as that of a proxy. */
+  /** An additional host name that the server accepts in the `Host` header, such as the name of a proxy. */
   readonly name?: string | undefined;
 }
 
 export class PageServer {
   /** The URLs of the page. A server that listens on all interfaces has one for each network. */
-  readonly addresses: readonly [string, ...string[]];
+  readonly urls: readonly [string, ...string[]];
   /** The secret that opens the teacher's view. */
   readonly teacherToken: string = randomBytes(16).toString('hex');
   readonly #server: Server;
@@ -70,10 +70,11 @@ export class PageServer {
       host.toLowerCase(),
       name.toLowerCase(),
     ]);
-    // Only a page with this attribute sends reports. A copy of the page on a disk or on another web server makes no request.
+    // The page sends progress reports only if it has this attribute. A copy that is opened from disk or from another web server
+    // therefore makes no requests.
     this.#gzippedPage = gzipSync(html.replace('<html', '<html data-classroom'));
     this.#server = server;
-    this.addresses = listAddresses(server, host);
+    this.urls = listUrls(server, host);
     server.on('request', (request, response) => this.#respond(request, response));
   }
 
@@ -91,7 +92,7 @@ export class PageServer {
       const server = createServer(httpOptions).setTimeout(idleMs);
       server.maxConnections = connectionsMax;
       try {
-        // The error listener stays: later errors concern single connections, and must not end the process.
+        // The error listener is never removed, because later errors affect only one connection and must not end the process.
         await new Promise<void>((resolve, fail) => {
           server.on('error', fail).listen(port, options.host, resolve);
         });
@@ -132,7 +133,7 @@ export class PageServer {
       case 'GET /class':
         return this.#streamSummaries(query, response);
       default:
-        return reject(response, 404, `The page is at ${this.addresses[0]}`);
+        return reject(response, 404, `The page is at ${this.urls[0]}`);
     }
   }
 
@@ -186,7 +187,7 @@ function reject(response: ServerResponse, status: number, reason: string): void 
   response.writeHead(status, { ...HEADERS, ...extraHeaders }).end(`${reason}\n`);
 }
 
-function listAddresses(server: Server, host: string): readonly [string, ...string[]] {
+function listUrls(server: Server, host: string): readonly [string, ...string[]] {
   const boundAddress = server.address();
   const port = typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : 0;
   const toUrl = (name: string): string => `http://${name.includes(':') ? `[${name}]` : name}:${port}/`;
