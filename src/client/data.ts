@@ -4,14 +4,14 @@ import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
-import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPut } from '../kv/operation.ts';
+import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeSingleKeyLeaseTtl, createPut } from '../kv/operation.ts';
 
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the value for the `lease` field of a put: the encoded time to live, or 0 if the key does not expire. */
 function parseLeaseOption(options: SetOptions, methodName: string): bigint {
   const { ttlMs } = checkOptions(methodName, options, SET_VALIDATORS);
-  return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);
+  return ttlMs === undefined ? 0n : encodeSingleKeyLeaseTtl(ttlMs);
 }
 
 /** Builds the operation for `set()`. @throws OxideError `bad_request` */

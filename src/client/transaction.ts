@@ -26,8 +26,8 @@ import {
   type RangeResult,
   TXN_OPERATIONS_MAX,
   createDelete,
-  compareModRevision,
-  compareUnchangedSince,
+  createModRevisionCompare,
+  createUnchangedSinceCompare,
   createPut,
 } from '../kv/operation.ts';
 import { type Clock, sleepFor } from './clock.ts';
@@ -100,10 +100,12 @@ export function createSnapshotView(host: TransactionHost): StoreView {
     },
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
-      const compares: Compare[] = Array.from(reads, ([key, readRevision]) => compareModRevision(key, readRevision));
+      const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
+        createModRevisionCompare(key, readRevision),
+      );
       // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
       for (const [prefix, readRevision] of prefixes)
-        compares.push(compareUnchangedSince(createPrefixRange(prefix), readRevision));
+        compares.push(createUnchangedSinceCompare(createPrefixRange(prefix), readRevision));
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
         const message = `The transaction reads ${compares.length} keys and writes ${success.length}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;

@@ -2,10 +2,11 @@
  * Limits the work of one log entry. Every replica applies an entry without interruption, and applies it again after a restart, so
  * an entry that takes too much time or memory would stop the whole cluster permanently.
  *
- * The leader writes its budget into the entry (command-codec.ts). The result of an entry therefore never depends on the limits built into
- * the release that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted,
- * because replicas drop tombstones and old versions at different times. gap-scanner.ts bounds the cost of skipping those
- * versions.
+ * The limits are called the budget. The leader writes its budget into the entry (command-codec.ts), so the result of an entry
+ * never depends on the limits of the software version that replays it. An entry without a budget is applied without a limit.
+ *
+ * Only keys that exist count against the budget, because replicas drop tombstones and old versions at different times.
+ * gap-scanner.ts bounds the cost of skipping those versions.
  */
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -36,9 +37,9 @@ export const BUDGET: Budget = {
 };
 
 /**
- * Each additional revision at which an operation reads ranges takes another pass over the history of those ranges, and the cost
- * of that pass cannot be measured deterministically. So every revision after the first is charged this fraction of
- * `keysVisitedMax`. The value is part of the log's format.
+ * An operation may read ranges at several revisions. Each revision takes another pass over the history of those ranges, and the
+ * cost of a pass cannot be measured deterministically. So every revision after the first is charged this fraction of
+ * `keysVisitedMax`. Changing the value would change the results of existing log entries.
  */
 const REVISION_COST_FRACTION = 1 / 16;
 
@@ -47,7 +48,7 @@ const CHANGE_LIMIT_TEXT = `${BUDGET.keysChangedMax} keys or ${BUDGET.bytesChange
 
 /** The error message for each exceeded limit, which states the limit and the remedy. All protocols use the same text. */
 export const BUDGET_MESSAGES = {
-  tooManyVisits: `the request visits more than ${VISIT_LIMIT_TEXT}, or ranges at too many revisions; split it into requests with fewer or smaller ranges`,
+  tooManyVisits: `the request visits more than ${VISIT_LIMIT_TEXT}, or reads ranges at too many revisions; split it into requests with fewer or smaller ranges`,
   tooManyChanges: `the request changes more than ${CHANGE_LIMIT_TEXT}; split it into smaller requests, as "oxide-kv del --prefix" does`,
   leaseFull: `a lease may have at most ${CHANGE_LIMIT_TEXT} of keys; attach further keys to another lease`,
 } as const;
@@ -69,7 +70,7 @@ export class BudgetMeter implements RangeSource {
   /** For each lease that the operation attaches keys to, the size that the lease would have with those keys. */
   #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
   #grantCount = 0;
-  /** The single-key leases that the operation removes by giving their key a new lease. */
+  /** The single-key leases (see operation.ts) that the operation removes, because it gives their key a new lease. */
   #replacedLeases: Set<Lease> | undefined;
 
   constructor(source: RangeSource, budget: Budget) {
@@ -133,10 +134,10 @@ export class BudgetMeter implements RangeSource {
   }
 
   /**
-   * Counts a key that gets a lease of its own.
+   * Counts the grant of a single-key lease.
    * @param previousLease the single-key lease that the key had before, if any
    */
-  countGrant(previousLease: Lease | undefined): void {
+  countSingleKeyLeaseGrant(previousLease: Lease | undefined): void {
     this.#grantCount += 1;
     if (previousLease?.keys.size !== 1 || this.#leaseSizes?.has(previousLease) === true) return;
     this.#replacedLeases ??= new Set();

@@ -3,7 +3,7 @@
  *
  *   size  field
  *   1     version and kind: the upper four bits are the version of the format
- *   1     flags: bit 0 has a session, bit 1 has an expected value, bit 2 expects the key to be absent, bit 3 has a budget
+ *   1     flags: 1 = has a session, 2 = has an expected value, 4 = expects the key to be absent, 8 = has a budget
  *   24    session id, seq, ackedBelow
  *   ~16   the budget (budget.ts), only with kind 0x15. A plain put needs none, since it touches one key and no lease
  *   rest  kind 0x11, a plain put or compare-and-set (the most common operations): key, expected value, value
@@ -36,8 +36,8 @@ const CODE_PUT = 0x11;
 const CODE_OPEN_SESSION = 0x14;
 const CODE_OPERATION = 0x15;
 const FLAG_SESSION = 1;
-const FLAG_EXPECTED = 2;
-const FLAG_ABSENT = 4;
+const FLAG_EXPECT_VALUE = 2;
+const FLAG_EXPECT_ABSENT = 4;
 const FLAG_BUDGET = 8;
 const HEADER_BYTES = 2;
 const SESSION_BYTES = 24;
@@ -79,7 +79,8 @@ const commandEncoding: BinaryEncoding<Command> = {
     const { session, operation: commandOperation } = command;
     const put = commandOperation.kind === 'put' && isPlainPut(commandOperation) ? commandOperation : undefined;
     const expected = put?.onlyIf?.value;
-    const conditionFlag = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
+    const conditionFlag =
+      put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_EXPECT_ABSENT : FLAG_EXPECT_VALUE;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
     const budget = put === undefined ? command.budget : undefined;
     writer.byte(conditionFlag + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET));
@@ -94,7 +95,9 @@ const commandEncoding: BinaryEncoding<Command> = {
     const code = reader.byte();
     if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: encodings.sessionId.read(reader) };
     if (code !== CODE_PUT && code !== CODE_OPERATION) throw reader.createError(`kind is 0x${code.toString(16)}`);
-    const flags = reader.flags(FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET));
+    const flags = reader.flags(
+      FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECT_VALUE | FLAG_EXPECT_ABSENT : FLAG_BUDGET),
+    );
     const session = (flags & FLAG_SESSION) === 0 ? undefined : encodings.session.read(reader);
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
     const budget = (flags & FLAG_BUDGET) === 0 ? undefined : encodings.budget.read(reader);
@@ -110,12 +113,12 @@ const ENCODED_BUDGET = createCustomCodec('budget', encodings.budget).encode(BUDG
 
 function readPut(reader: BinaryReader, flags: number): Put {
   const key = reader.latin1();
-  switch (flags & (FLAG_EXPECTED | FLAG_ABSENT)) {
+  switch (flags & (FLAG_EXPECT_VALUE | FLAG_EXPECT_ABSENT)) {
     case 0:
       return createPut(key, reader.characters());
-    case FLAG_EXPECTED:
+    case FLAG_EXPECT_VALUE:
       return createCas(key, reader.latin1(), reader.characters());
-    case FLAG_ABSENT:
+    case FLAG_EXPECT_ABSENT:
       return createCas(key, undefined, reader.characters());
     default:
       throw reader.createError('a key is expected to be both absent and present');
@@ -165,13 +168,13 @@ export function hasSession(bytes: Uint8Array): boolean {
   return !isOpenSessionCommand(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
 }
 
-/** Reads the session id from bytes that need not be a valid command. @returns undefined if they have no session */
+/** Reads the session id from an encoded command that has not been validated yet. @returns undefined if it has no session */
 export function readSessionId(bytes: Uint8Array): number | undefined {
   if (!hasSession(bytes) || bytes.length < HEADER_BYTES + SESSION_BYTES) return undefined;
   return readUint32At(bytes, HEADER_BYTES) + readUint32At(bytes, HEADER_BYTES + 4) * 2 ** 32;
 }
 
-/** Whether {@link addSession} accepts these bytes, which need not be a valid command. */
+/** Whether {@link addSession} accepts these bytes. They may be unvalidated input. */
 export function canAddSession(bytes: Uint8Array): boolean {
   return bytes.length >= HEADER_BYTES && !isOpenSessionCommand(bytes) && !hasSession(bytes);
 }

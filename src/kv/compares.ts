@@ -5,20 +5,20 @@ import { type Compare, type CompareResult, type Txn, type TxnStep } from './oper
 import type { RangeSource } from './range.ts';
 
 /** The branch that a transaction takes, including the branches that its nested transactions take. */
-export interface TxnPath {
-  readonly kind: 'path';
+export interface ChosenBranch {
+  readonly kind: 'chosenBranch';
   readonly succeeded: boolean;
-  readonly steps: readonly (Exclude<TxnStep, Txn> | TxnPath)[];
+  readonly steps: readonly (Exclude<TxnStep, Txn> | ChosenBranch)[];
 }
 
 /** Chooses all branches before any is executed, so that no write of the transaction affects a compare. */
-export function chooseTxnPath(store: RangeSource, txn: Txn): TxnPath {
+export function chooseTxnBranches(store: RangeSource, txn: Txn): ChosenBranch {
   const succeeded = txn.compares.every((compare) => evaluateCompare(store, compare));
   const steps = succeeded ? txn.success : txn.failure;
   return {
-    kind: 'path',
+    kind: 'chosenBranch',
     succeeded,
-    steps: steps.map((step) => (step.kind === 'txn' ? chooseTxnPath(store, step) : step)),
+    steps: steps.map((step) => (step.kind === 'txn' ? chooseTxnBranches(store, step) : step)),
   };
 }
 

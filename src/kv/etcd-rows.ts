@@ -1,13 +1,15 @@
 /**
- * The format in which etcd stores its state in bbolt: rows of bytes, ordered by their keys. A version's key is its revision,
- * which consists of `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message
- * `mvccpb.KeyValue`. A lease's key is its id, and its value is the message `leasepb.Lease`.
+ * The format in which etcd stores its state in bbolt: rows of bytes, ordered by their keys.
+ *
+ * The row of a version has the revision as its key: `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. The
+ * row's value is the message `mvccpb.KeyValue`. The row of a lease has the lease id as its key, and the message `leasepb.Lease`
+ * as its value.
  */
 import { bigInteger, latin1, natural, clampedInteger, struct } from '../lib/codec/schema.ts';
 import { throwBadRequest } from '../lib/errors.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
-import { KEY_LEASE_IDS_END } from './operation.ts';
+import { REGULAR_LEASE_ID_MIN } from './operation.ts';
 
 /** A row of etcd's database. It may share its memory with other rows. */
 export interface EtcdRow {
@@ -57,7 +59,7 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 export function encodeVersionRow(version: Version): EtcdRow {
   const { key, revision, sub, lease } = version;
   const isTombstone = version.version === 0;
-  const isSingleKeyLease = lease < KEY_LEASE_IDS_END;
+  const isSingleKeyLease = lease < REGULAR_LEASE_ID_MIN;
   return {
     key: encodeRevisionKey(revision, sub, isTombstone),
     value: KEY_VALUE.encode(
@@ -76,7 +78,7 @@ export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
  * negative ids at startup.
  */
 export function toEtcdLeaseId(lease: bigint): bigint {
-  return lease < KEY_LEASE_IDS_END ? -lease : lease;
+  return lease < REGULAR_LEASE_ID_MIN ? -lease : lease;
 }
 
 /** Encodes an integer as eight big-endian bytes. */

@@ -1,10 +1,10 @@
 /**
- * Scans ranges for one operation. A gap is a long run of tombstones and old versions. The scanner reads through each gap only
- * once per revision, and jumps over it afterwards.
+ * Scans ranges for one operation. A gap is a key range that contains many tombstones and old versions, but no existing key. The
+ * scanner reads through each gap only once per revision, and jumps over it afterwards.
  *
- * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class a
- * transaction could scan a range of deleted keys thousands of times at no charge. The gaps differ between replicas, but they
- * affect only the duration of a scan, and never its result.
+ * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class, a
+ * transaction could scan a range of deleted keys thousands of times without using up its budget. The gaps differ between
+ * replicas, but they affect only the duration of a scan, and never its result.
  */
 import { at } from '../lib/assert.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
@@ -59,7 +59,7 @@ export class GapScanner implements RangeSource {
     let skippedCount = 0;
     const onSkip = (version: Version): void => {
       skippedCount += 1;
-      store.recordWork(version);
+      store.recordProgress(version);
     };
     while (isBefore(start, end)) {
       let gapIndex = findGap(gaps, start);
@@ -67,7 +67,7 @@ export class GapScanner implements RangeSource {
       if (gap !== undefined && gap.start <= start) {
         if (gap.end === undefined || !isBefore(gap.end, end)) return;
         // The key at the end of a gap is looked up directly, because the skipped versions may be old versions of that same key.
-        const version = store.at(gap.end, revision);
+        const version = store.getAtRevision(gap.end, revision);
         if (version !== undefined) yield version;
         start = `${gap.end}\0`;
         continue;
@@ -77,7 +77,7 @@ export class GapScanner implements RangeSource {
         if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(gapIndex++, 0, { start, end: version.key });
         skippedCount = 0;
         start = `${version.key}\0`;
-        store.recordWork(version);
+        store.recordProgress(version);
         yield version;
         if (!isBefore(start, scanEnd)) break;
       }

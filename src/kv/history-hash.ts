@@ -1,6 +1,6 @@
 /**
- * The hash by which etcd compares histories (`HashKV`). It is a CRC-32C over the rows as etcd stores them (etcd-rows.ts), so a
- * store can also be compared with an etcd cluster.
+ * Computes the same hash of the history as etcd's `HashKV`. It is a CRC-32C over the rows as etcd stores them (etcd-rows.ts), so
+ * a store can also be compared with an etcd cluster.
  */
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';

@@ -71,12 +71,17 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
 }
 
 /**
- * Whether the values that a query sorts by fit into `bytesMax`. {@link readRange} does not count them if the query returns only
- * keys.
+ * Whether the values that a query sorts by fit into `bytesMax`. This needs its own check, because {@link readRange} does not
+ * count the size of values if the query returns only keys.
  *
  * @param isAfterWrites whether earlier steps of a transaction write to the range, so that any of its keys may have to be sorted
  */
-export function canSortValues(store: RangeSource, query: RangeQuery, bytesMax: number, isAfterWrites = false): boolean {
+export function doSortedValuesFit(
+  store: RangeSource,
+  query: RangeQuery,
+  bytesMax: number,
+  isAfterWrites = false,
+): boolean {
   if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
   let remainingKeys = isAfterWrites ? Infinity : countKeysToSort(query);
   let bytes = 0;

@@ -68,10 +68,11 @@ export class SessionTable {
   }
 
   /**
-   * Looks up a command, counts it as a use of its session, and drops the responses that it acknowledges.
+   * Checks whether a command is new or a retry. It also marks the session as recently used, and drops the responses that the
+   * command acknowledges.
    *
-   * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise it returns the
-   *   earlier response or a rejection, and the command must not be applied
+   * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise it returns
+   * the earlier response or a rejection, and the command must not be applied
    */
   admit(commandSession: CommandSession): Result | undefined {
     const session =

@@ -1,7 +1,8 @@
 /**
- * An incremental hash of a set, independent of order. It is the sum of the hashes of the elements, in two 32-bit lanes. A store
- * hashes each of its changes once. Replicas with equal logs have equal hashes, and different sets collide with a probability of
- * 2^-64. The hash detects bugs, and does not protect against values that were chosen to collide.
+ * An incremental hash of a set, independent of order. Each element is hashed with two independent 32-bit hash functions, called
+ * lanes A and B, and the results are summed per lane. A store hashes each of its changes once. Replicas with equal logs have
+ * equal hashes, and different sets collide with a probability of 2^-64. The hash detects bugs, and does not protect against
+ * values that were chosen to collide.
  */
 import type { Version } from '../storage/version-engine.ts';
 

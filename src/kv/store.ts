@@ -12,8 +12,8 @@ export const OLD_VERSION_OVERHEAD_BYTES = 256;
 
 /** `onProgress` is called each time this many versions have been read or written, which takes a few milliseconds. */
 const VERSIONS_PER_PROGRESS_CALL = 1024;
-/** When the work between calls of `onProgress` is counted, a large version counts once more for each multiple of this size. */
-const BYTES_PER_VERSION = 4096;
+/** When counting versions for `onProgress`, each multiple of this size in a large version counts as one more version. */
+const PROGRESS_BYTES_PER_VERSION = 4096;
 
 /** The state of a store besides the versions in its engine. */
 export interface StoreCounters {
@@ -30,7 +30,7 @@ export interface StoreCounters {
 /** The read-only view of a store. */
 export type StoreReader = Pick<
   Readonly<Store>,
-  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'at' | 'scan' | 'checkRevision'
+  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'getAtRevision' | 'scan' | 'checkRevision'
 >;
 
 /**
@@ -42,7 +42,10 @@ export class Store {
   revision: number = FIRST_REVISION;
   /** The lowest revision that can be read, or 0 if nothing was compacted. */
   compactedRevision: number = 0;
-  /** Whether a compaction at revision 0 has succeeded, which {@link compactedRevision} cannot show. */
+  /**
+   * Whether a compaction at revision 0 has succeeded. {@link compactedRevision} cannot record this, because it is also 0 before
+   * any compaction.
+   */
   isCompactedAtZero: boolean = false;
   /** The number of keys that exist. */
   count: number = 0;
@@ -65,7 +68,7 @@ export class Store {
     this.#engine = engine;
   }
 
-  /** The revision that a read sees. Once a write in progress has changed something, this is the revision of that write. */
+  /** The revision that a read sees. It equals `revision`, or `revision + 1` once a write in progress has changed something. */
   get readRevision(): number {
     return this.#changes.length === 0 ? this.revision : this.revision + 1;
   }
@@ -83,11 +86,11 @@ export class Store {
 
   /** Returns the current version of a key, or undefined if the key does not exist. */
   get(key: string): Version | undefined {
-    return this.at(key, this.readRevision);
+    return this.getAtRevision(key, this.readRevision);
   }
 
   /** Returns the version of a key at `revision`, or undefined if the key did not exist then. */
-  at(key: string, revision: number): Version | undefined {
+  getAtRevision(key: string, revision: number): Version | undefined {
     const version = this.#engine.get(key, revision);
     return version === undefined || version.version === 0 ? undefined : version;
   }
@@ -99,7 +102,7 @@ export class Store {
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     const key = getSingleKey(range);
     if (key === undefined) return this.#engine.scan(range, revision, onSkip);
-    const version = this.at(key, revision);
+    const version = this.getAtRevision(key, revision);
     return (version === undefined ? [] : [version]).values();
   }
 
@@ -118,7 +121,7 @@ export class Store {
   put(key: string, previous: Version | undefined, value: string, lease: bigint): void {
     const revision = this.revision + 1;
     const version: Version = {
-      // All versions of a key share one string.
+      // Reusing the previous key string saves memory, because all versions of a key then share one string.
       key: previous?.key ?? key,
       revision,
       sub: this.#changes.length,
@@ -135,7 +138,7 @@ export class Store {
       this.#addToHistoryBytes(previous);
     }
     this.#add(version);
-    this.recordWork(version);
+    this.recordProgress(version);
   }
 
   /** Deletes a key. @param previous its current version, from {@link get} */
@@ -146,12 +149,12 @@ export class Store {
     this.#addToHistoryBytes(previous);
     const sub = this.#changes.length;
     this.#add({ key, revision: this.revision + 1, sub, created: 0, version: 0, lease: 0n, value: '' });
-    this.recordWork(previous);
+    this.recordProgress(previous);
   }
 
   /** Counts a version that was read or written, and calls {@link onProgress} when that is due. */
-  recordWork({ key, value }: Version): void {
-    this.#versionsSinceProgress += 1 + Math.floor((key.length + value.length) / BYTES_PER_VERSION);
+  recordProgress({ key, value }: Version): void {
+    this.#versionsSinceProgress += 1 + Math.floor((key.length + value.length) / PROGRESS_BYTES_PER_VERSION);
     if (this.#versionsSinceProgress < VERSIONS_PER_PROGRESS_CALL) return;
     this.#versionsSinceProgress = 0;
     this.onProgress();

@@ -36,7 +36,7 @@ export function readKeyspace(store: StoreReader, query: KeyspaceQuery): Keyspace
   const { revision, list } = query;
   if (store.checkRevision(revision) !== undefined) return undefined;
   const values = query.keys.map((key) => {
-    const version = store.at(key, revision);
+    const version = store.getAtRevision(key, revision);
     return (
       version && {
         text: shortenForDisplay(version.value),

@@ -137,8 +137,8 @@ export class LeaderTasks {
     this.#pendingCompaction = undefined;
     // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
-    if (term !== undefined) return this.#clock.promote(nowMs, 2 * electionMs);
-    this.#clock.demote();
+    if (term !== undefined) return this.#clock.becomeLeader(nowMs, 2 * electionMs);
+    this.#clock.stepDown();
     this.#leasesDueMs = Infinity;
   }
 

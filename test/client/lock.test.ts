@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
-import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
+import { type KeyValue, type Txn, createLockTokenCompare } from '../../src/kv/operation.ts';
 import { encodeUtf8, fromLatin1 } from '../../src/lib/bytes.ts';
 import { FAKE_CLOCK, FakePort, useFakeTimers, openSession, advanceTime } from './support.ts';
 
@@ -70,7 +70,7 @@ test('a lock is renewed after a third of its TTL, and its signal is aborted two 
   let abortedMs = Infinity;
   holder.signal?.addEventListener('abort', () => (abortedMs = performance.now()));
   await advanceTime(TTL_MS / 2);
-  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
+  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
   const renewedMs = performance.now();
   await holder.respond(6);
   await advanceTime(TTL_MS / 2);
@@ -85,7 +85,7 @@ test('a lock is renewed before it is used if the response that granted it arrive
   await advanceTime(TTL_MS);
   await holder.respond(5);
   expect(holder.signal).toBeUndefined();
-  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
+  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
   await holder.respond(6);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
 });
@@ -97,13 +97,13 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   const frameCount = holder.port.frames.length;
   await advanceTime(61_000);
   expect(holder.port.frames.length).toBeGreaterThan(frameCount);
-  expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
+  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 0)]);
   const keyValue = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
   await holder.respond(8, [keyValue]);
-  expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
+  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
   // The lock has expired just before the renewal.
   await holder.respond(9, []);
-  expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
+  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 0)]);
   await holder.respond(10);
   expect(holder.token).toBe(10);
 });

@@ -10,8 +10,8 @@ import {
   type RangeQuery,
   type TxnStep,
   createDelete,
-  compareUnchangedSince,
-  encodeKeyLeaseTtl,
+  createUnchangedSinceCompare,
+  encodeSingleKeyLeaseTtl,
   createPut,
   createRangeQuery,
   createTxn,
@@ -106,14 +106,19 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a put that keeps its value', txn(PUT_IGNORING_VALUE), 'bytesChangedMax', 15],
   [
     'compares',
-    createTxn([compareUnchangedSince(K_PREFIX, 99), compareUnchangedSince(K_PREFIX, 99)], [PUT_X]),
+    createTxn([createUnchangedSinceCompare(K_PREFIX, 99), createUnchangedSinceCompare(K_PREFIX, 99)], [PUT_X]),
     'keysVisitedMax',
     21,
   ],
-  ['nested compares', txn(PUT_X, txn(createTxn([compareUnchangedSince(K_PREFIX, 99)], []))), 'keysVisitedMax', 11],
+  [
+    'nested compares',
+    txn(PUT_X, txn(createTxn([createUnchangedSinceCompare(K_PREFIX, 99)], []))),
+    'keysVisitedMax',
+    11,
+  ],
   [
     'the failure branch',
-    { ...createTxn([compareUnchangedSince(K_PREFIX, 0)], []), failure: [PUT_X, readRange()] },
+    { ...createTxn([createUnchangedSinceCompare(K_PREFIX, 0)], []), failure: [PUT_X, readRange()] },
     'keysVisitedMax',
     12,
   ],
@@ -168,7 +173,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
       expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
       expect(replica.apply(putWithLease(4), limits)).toMatchObject({ reason: 'leaseFull' });
       expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
-      expect(replica.apply(createPut('own', '', encodeKeyLeaseTtl(1000)), limits).kind).toBe('put');
+      expect(replica.apply(createPut('own', '', encodeSingleKeyLeaseTtl(1000)), limits).kind).toBe('put');
       replica.apply(createDelete(formatKey(0)));
       expect(replica.apply(putWithLease(4), limits).kind).toBe('put');
       const zeroLimits = { keysVisitedMax: 0, keysChangedMax: 0 };
@@ -181,7 +186,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
   it('never lets single-key leases grow the lease table beyond its limit', () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
-    const keyLeaseTtl = encodeKeyLeaseTtl(1000);
+    const keyLeaseTtl = encodeSingleKeyLeaseTtl(1000);
     const putWithTtl = (key: string): Put => createPut(key, '', keyLeaseTtl);
     const putSharingLease = (key: string, owner: string): Put =>
       createPut(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
@@ -316,7 +321,7 @@ describe('the budget', () => {
     // The 30 puts have the revisions 2 to 31, so revision 32 is the deletion of all keys.
     for (let position = { after: 31, skip: 0 }; position.after === 31;) {
       getSpy.mockClear();
-      const result = machine.changes({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
+      const result = machine.readChanges({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
       if (result.kind !== 'changes') expect.fail(result.reason);
       expect(getSpy.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual([]);
       keys.push(...result.changes.map(({ key }) => key));

@@ -23,7 +23,7 @@ function readAllChanges(machine: StateMachine, afterRevision: number): readonly 
   const responses: number[][] = [];
   let skip = 0;
   for (let after = afterRevision; ;) {
-    const result = machine.changes({ range: ALL_KEYS, after, skip, prevKv: false });
+    const result = machine.readChanges({ range: ALL_KEYS, after, skip, prevKv: false });
     if (result.kind !== 'changes' || result.changes.length === 0) return responses;
     responses.push(result.changes.map(({ modRevision }) => modRevision));
     ({ revision: after, skip = 0 } = result);
@@ -68,7 +68,7 @@ describe('ChangeLog', () => {
         for (const watch of watches) {
           if (random.chance(0.8)) continue;
           const { range, after } = watch;
-          const result = machine.changes({ range, after, prevKv: true });
+          const result = machine.readChanges({ range, after, prevKv: true });
           if (result.kind !== 'changes') {
             expect(result).toMatchObject({ reason: 'compacted' });
             expect(after + 1, `seed ${seed}`).toBeLessThan(model.compactedRevision);

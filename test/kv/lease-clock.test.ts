@@ -82,7 +82,7 @@ class LeaseCluster {
       }
     }
     // A deposed leader may apply entries of the next leader, including checkpoints, before it is demoted.
-    if (replica.believesItLeads && !isLeader) replica.clock.demote();
+    if (replica.believesItLeads && !isLeader) replica.clock.stepDown();
     replica.believesItLeads = isLeader;
     replica.clock.syncToCheckpoint(replica.toLocalMs(this.nowMs));
   }
@@ -108,7 +108,7 @@ class LeaseCluster {
     for (const each of this.replicas)
       if (each !== leader && random.chance(0.6)) this.apply(each, random.int(each.appliedIndex, this.commitIndex));
     if (!this.isLeaderPromoted && leader.appliedIndex === this.log.length) {
-      leader.clock.promote(leader.toLocalMs(this.nowMs), 500);
+      leader.clock.becomeLeader(leader.toLocalMs(this.nowMs), 500);
       leader.believesItLeads = true;
       this.isLeaderPromoted = true;
     }
@@ -148,7 +148,7 @@ function createLeaderClock(): {
 } {
   const table = new LeaseTable();
   const clock = new LeaseClock(table);
-  clock.promote(0, 0);
+  clock.becomeLeader(0, 0);
   const lease = table.grant(1n, 1000, 1);
   if (typeof lease === 'string') throw new Error(lease);
   table.applyCheckpoint(clock.takeDueCheckpoint(10_000, true) ?? 0, 1);
@@ -169,7 +169,7 @@ describe('LeaseClock', () => {
 
   it('keeps running when its node is no longer the leader', () => {
     const { clock, lease } = createLeaderClock();
-    clock.demote();
+    clock.stepDown();
     clock.syncToCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(810_000);
   });
@@ -178,7 +178,7 @@ describe('LeaseClock', () => {
     const { table, clock, lease } = createLeaderClock();
     // The next leader was restarted, and continued from the last checkpoint.
     table.applyCheckpoint(50_000, 2);
-    clock.demote();
+    clock.stepDown();
     clock.syncToCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(960_000);
   });
@@ -186,7 +186,7 @@ describe('LeaseClock', () => {
   it('reports when the next checkpoint or revocation is due', () => {
     const table = new LeaseTable();
     const clock = new LeaseClock(table);
-    clock.promote(0, 0);
+    clock.becomeLeader(0, 0);
     expect(clock.nextDueMs(0)).toBe(Infinity);
     table.grant(1n, 10, 1);
     table.grant(2n, 100_000, 2);
@@ -201,7 +201,7 @@ describe('LeaseClock', () => {
     expect(clock.takeExpired(startMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
     expect(clock.takeDueCheckpoint(startMs + 20_000)).toBe(startMs + 20_000);
     expect(clock.nextDueMs(startMs + 20_000)).toBe(startMs + 20_000 + CHECKPOINT_MS_MAX);
-    clock.demote();
+    clock.stepDown();
     expect(clock.nextDueMs(startMs + 20_000)).toBe(Infinity);
   });
 });

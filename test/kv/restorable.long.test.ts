@@ -8,7 +8,7 @@ import {
   type Operation,
   TXN_OPERATIONS_MAX,
   TXN_TREE_OPERATIONS_MAX,
-  encodeKeyLeaseTtl,
+  encodeSingleKeyLeaseTtl,
   createPut,
   createTxn,
 } from '../../src/kv/operation.ts';
@@ -24,7 +24,7 @@ import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
-const ONE_DAY_TTL = encodeKeyLeaseTtl(86_400_000);
+const ONE_DAY_TTL = encodeSingleKeyLeaseTtl(86_400_000);
 const MAX_INT = Number.MAX_SAFE_INTEGER;
 
 /** A state machine whose store is on a simulated disk. */
@@ -100,8 +100,8 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
     id,
     sharedLease,
     sharedLease,
-    encodeKeyLeaseTtl(1),
-    encodeKeyLeaseTtl(1000 * LEASE_TTL_SECONDS_MAX),
+    encodeSingleKeyLeaseTtl(1),
+    encodeSingleKeyLeaseTtl(1000 * LEASE_TTL_SECONDS_MAX),
   ]);
   const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
   const put = { ...createPut(key, value, lease), prevKv: true };

@@ -5,7 +5,7 @@ import { concatBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
-import { type Operation, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
+import { type Operation, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
 import type { Backup } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
@@ -41,7 +41,7 @@ function startWithHistory(storage: StorageChoice): {
     write(createPut(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
     if (i % 5 === 0) write(generateOperation(random, i));
   }
-  write(createPut('for a while', 'x', encodeKeyLeaseTtl(60_001)));
+  write(createPut('for a while', 'x', encodeSingleKeyLeaseTtl(60_001)));
   return { network, write };
 }
 

@@ -1,7 +1,7 @@
 /** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
 import { makeLongWhere } from '../support/long.ts';
 import { createGetRequest, extractValue } from '../support/requests.ts';
-import { createPut, encodeKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
@@ -412,7 +412,8 @@ describe('Node that leads and commits slowly', () => {
     const getLastIndex = (): number => solo.node.status().raft.last.index;
     const acknowledge = (match: number): void => solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
-    for (let i = 0; i < 100; i++) solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
+    for (let i = 0; i < 100; i++)
+      solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeSingleKeyLeaseTtl(1000))));
     solo.runTurns();
     const lastWriteIndex = getLastIndex();
     acknowledge(lastWriteIndex);

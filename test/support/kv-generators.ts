@@ -10,7 +10,7 @@ import type {
   Txn,
   TxnStep,
 } from '../../src/kv/operation.ts';
-import { encodeKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import { createSingleKeyRange, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -72,7 +72,7 @@ function generateExpectedValue(random: Random): string | undefined {
 }
 
 function generateLease(random: Random): bigint {
-  if (random.chance(0.1)) return encodeKeyLeaseTtl(random.int(1, 5000));
+  if (random.chance(0.1)) return encodeSingleKeyLeaseTtl(random.int(1, 5000));
   // The lease ids -5 to -2 are those that `generateOperation` grants.
   return random.chance(0.6) ? 0n : BigInt(random.int(1, 4) - 6);
 }

@@ -14,7 +14,7 @@ import type {
   TxnStep,
   TxnStepResult,
 } from '../../src/kv/operation.ts';
-import { decodeKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { decodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { toLatin1, fromLatin1 } from '../../src/lib/bytes.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
@@ -171,7 +171,7 @@ export class KvModel {
       return { kind: 'put', revision: this.#getPendingRevision(), previous, isUnmet: true };
     // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
-    if (put.ignoreValue && decodeKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
+    if (put.ignoreValue && decodeSingleKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
       // This put only renews the lease.
       lease.renewedAtIndex = this.#index;
       return { kind: 'put', revision: this.#getPendingRevision(), previous };
@@ -191,7 +191,7 @@ export class KvModel {
 
   /** Returns the lease of the put, or a new lease for this key alone. */
   #resolveLease({ lease }: Put): bigint {
-    const ttlMs = decodeKeyLeaseTtl(lease);
+    const ttlMs = decodeSingleKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;
     // The id is derived from the revision and the number of the change within it, as in the real state machine.
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#pendingEvents.length);
@@ -254,7 +254,7 @@ export class KvModel {
 
   #checkPutAgainstStore(put: Put): void {
     if (!isConditionMet(put, at(this.#states, this.revision).get(put.key))) return;
-    const hasOwnLease = decodeKeyLeaseTtl(put.lease) !== undefined;
+    const hasOwnLease = decodeSingleKeyLeaseTtl(put.lease) !== undefined;
     if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease)) throw new RejectionError('leaseNotFound');
     const needsExistingKey = put.ignoreValue || put.ignoreLease;
     if (needsExistingKey && !at(this.#states, this.revision).has(put.key)) throw new RejectionError('keyNotFound');

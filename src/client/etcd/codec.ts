@@ -17,7 +17,7 @@ import {
   type TxnStep,
   type TxnStepResult,
   NEWEST_REVISION_QUERY,
-  compareValue,
+  createValueCompare,
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
@@ -253,7 +253,7 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
     case 'put': {
       const { onlyIf, ...put } = step;
       if (onlyIf !== undefined)
-        return { request_txn: encodeTxn(createTxn([compareValue(step.key, onlyIf.value)], [put])) };
+        return { request_txn: encodeTxn(createTxn([createValueCompare(step.key, onlyIf.value)], [put])) };
       const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
       const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
       return { request_put: { key, value, lease, ...flags } };

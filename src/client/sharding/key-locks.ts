@@ -28,8 +28,8 @@ import {
   type Txn,
   type TxnStep,
   createDelete,
-  compareModRevision,
-  compareEmpty,
+  createModRevisionCompare,
+  createEmptyRangeCompare,
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
@@ -83,7 +83,7 @@ export function getLockRange({ start, end }: KeyRange): KeyRange {
 
 /** Builds the condition that no key in a range is locked. */
 export function buildUnlockedCompare(range: KeyRange): Compare {
-  return compareEmpty(getLockRange(range));
+  return createEmptyRangeCompare(getLockRange(range));
 }
 
 /** Builds the put that creates the lease holder of a key. The list is empty if the new value has no time to live. */
@@ -140,7 +140,7 @@ export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | 
   const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_HOLDER_PREFIX + lock.key)] : [];
   const writes = leaseHolders === undefined ? [] : buildCommittedWrites(lock, leaseHolders);
   return createTxn(
-    [compareModRevision(LOCK_PREFIX + lock.key, lock.lockRevision)],
+    [createModRevisionCompare(LOCK_PREFIX + lock.key, lock.lockRevision)],
     [createDelete(LOCK_PREFIX + lock.key), ...writes, ...leaseHolderDeletes],
   );
 }
@@ -158,14 +158,14 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
       if (leaseHolder === undefined) return [createDelete(key)];
       // The lease may expire before this transaction arrives.
       const putIfUnexpired = createTxn(
-        [compareModRevision(leaseHolder.key, leaseHolder.modRevision)],
+        [createModRevisionCompare(leaseHolder.key, leaseHolder.modRevision)],
         [createPut(key, value, leaseHolder.lease)],
       );
       return [{ ...putIfUnexpired, failure: [createDelete(key)] }];
     }
     case 'update':
       // The new value keeps the key's time to live. So if the key has expired meanwhile, nothing is written.
-      return [createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }])];
+      return [createTxn([createModRevisionCompare(key, revision)], [{ ...createPut(key, value), ignoreLease: true }])];
     default:
       return unreachable(action);
   }

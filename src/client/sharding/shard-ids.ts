@@ -14,7 +14,7 @@ import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import {
   type OperationResult,
   type QueryResult,
-  compareEmpty,
+  createEmptyRangeCompare,
   createPut,
   createRangeQuery,
   createTxn,
@@ -119,7 +119,7 @@ async function readMarker(cluster: ShardHost): Promise<ShardMarker | OxideError 
 async function assignShardNumber(cluster: ShardHost, clusterIndex: number): Promise<number> {
   const marker = createPut(`${SHARD_MARKER_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {
-    ...createTxn([compareEmpty(createPrefixRange(''))], [marker, MARKER_QUERY]),
+    ...createTxn([createEmptyRangeCompare(createPrefixRange(''))], [marker, MARKER_QUERY]),
     failure: [MARKER_QUERY],
   };
   const storedMarker = parseMarker(await cluster.executeOperation(txn));

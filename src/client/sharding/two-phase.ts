@@ -32,8 +32,8 @@ import {
   type TxnStep,
   type TxnStepResult,
   createDelete,
-  compareModRevision,
-  compareUnchangedSince,
+  createModRevisionCompare,
+  createUnchangedSinceCompare,
   createPut,
   createRangeQuery,
   createTxn,
@@ -227,7 +227,7 @@ export class TwoPhaseCommit {
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
   async #decide(homePart: ShardPart, id: CoordinatorState, locks: readonly Lock[]): Promise<number> {
     const recordKey = COORDINATOR_RECORD_PREFIX + id.coordinator;
-    const compares = [compareModRevision(recordKey, id.recordRevision), ...homePart.compares];
+    const compares = [createModRevisionCompare(recordKey, id.recordRevision), ...homePart.compares];
     const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
     try {
       const { revision: recordRevision } = await this.#write({ ...homePart, compares, writes }, [
@@ -379,7 +379,10 @@ export class TwoPhaseCommit {
       if (Number(lastNumber) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!shouldAbort) return 'undecided';
       const abortPut = createPut(record.key, `${id.number} aborted`);
-      await this.#executeTxn(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]));
+      await this.#executeTxn(
+        id.home,
+        createTxn([createModRevisionCompare(record.key, record.modRevision)], [abortPut]),
+      );
     }
   }
 
@@ -426,11 +429,13 @@ export class TwoPhaseCommit {
     for (const key of new Set([...reads.keys(), ...writes.keys()])) {
       const part = addToPart(createSingleKeyRange(key));
       const revision = reads.get(key);
-      if (revision !== undefined) part.compares.push(compareModRevision(key, revision));
+      if (revision !== undefined) part.compares.push(createModRevisionCompare(key, revision));
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
     for (const [prefix, revision] of prefixes)
-      addToPart(createPrefixRange(prefix)).compares.push(compareUnchangedSince(createPrefixRange(prefix), revision));
+      addToPart(createPrefixRange(prefix)).compares.push(
+        createUnchangedSinceCompare(createPrefixRange(prefix), revision),
+      );
     if (prefixes.size > 0 && parts.size > 1)
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
@@ -494,7 +499,7 @@ export class TwoPhaseCommit {
 
   /** Deletes a record, unless it has been used again. */
   #deleteRecord(home: number, key: string, revision: number): Promise<TxnResult> {
-    return this.#executeTxn(home, createTxn([compareModRevision(key, revision)], [createDelete(key)]));
+    return this.#executeTxn(home, createTxn([createModRevisionCompare(key, revision)], [createDelete(key)]));
   }
 
   /**

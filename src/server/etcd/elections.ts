@@ -1,5 +1,11 @@
 /** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
-import { KEY_LEASE_IDS_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
+import {
+  REGULAR_LEASE_ID_MIN,
+  createDelete,
+  createLockTokenCompare,
+  createPut,
+  createTxn,
+} from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
@@ -50,12 +56,16 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    if (lease < KEY_LEASE_IDS_END) throw toLockServiceError(REJECTIONS.leaseNotFound);
+    if (lease < REGULAR_LEASE_ID_MIN) throw toLockServiceError(REJECTIONS.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
-    context.write(createTxn([compareLockToken(key, rev)], [put]), wrapLockCaller(output), ({ revision, succeeded }) => {
-      if (succeeded) respond(output, { header: context.createHeader(revision) });
-      else output.fail(NOT_LEADER);
-    });
+    context.write(
+      createTxn([createLockTokenCompare(key, rev)], [put]),
+      wrapLockCaller(output),
+      ({ revision, succeeded }) => {
+        if (succeeded) respond(output, { header: context.createHeader(revision) });
+        else output.fail(NOT_LEADER);
+      },
+    );
   }),
   Leader: unary(m.LeaderRequest, m.LeaderResponse, (context, { name }, output) =>
     context.read(
@@ -78,7 +88,7 @@ export const Election = {
   Resign: unary(m.ResignRequest, m.HeaderOnly, (context, { leader }, output) => {
     const { key, rev } = requireLeader(leader);
     context.write(
-      createTxn([compareLockToken(key, rev)], [createDelete(key)]),
+      createTxn([createLockTokenCompare(key, rev)], [createDelete(key)]),
       wrapLockCaller(output),
       ({ revision }) => respond(output, { header: context.createHeader(revision) }),
     );

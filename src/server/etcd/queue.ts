@@ -4,10 +4,10 @@
  * same queue.
  */
 import {
-  KEY_LEASE_IDS_END,
+  REGULAR_LEASE_ID_MIN,
   createDelete,
-  compareModRevision,
-  compareEmpty,
+  createModRevisionCompare,
+  createEmptyRangeCompare,
   createPut,
   createRangeQuery,
   createTxn,
@@ -90,7 +90,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     if (entry === undefined) return;
     // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the key is
     // deleted only if it is unchanged.
-    const ownershipCompare = compareModRevision(entry.key, entry.enteredRevision);
+    const ownershipCompare = createModRevisionCompare(entry.key, entry.enteredRevision);
     this.#context.write(createTxn([ownershipCompare], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
@@ -99,11 +99,11 @@ export class QueueWaiter implements Input<JoinRequest> {
    * lease, the key keeps its position.
    */
   #enqueue(name: string, lease: bigint, value: string): void {
-    if (lease < KEY_LEASE_IDS_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
+    if (lease < REGULAR_LEASE_ID_MIN) return this.#caller.fail(REJECTIONS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
     const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
-    const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
+    const txn = { ...createTxn([createEmptyRangeCompare(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
       const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.keyValues[0] : undefined;
       const createRevision = keyValue?.createRevision ?? revision;

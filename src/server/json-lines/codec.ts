@@ -67,9 +67,9 @@ import {
   createCas,
   createDelete,
   createUnlockTxn,
-  compareValue,
-  compareLockToken,
-  encodeKeyLeaseTtl,
+  createValueCompare,
+  createLockTokenCompare,
+  encodeSingleKeyLeaseTtl,
   createPut,
   createRangeQuery,
   createLockTxn,
@@ -152,7 +152,7 @@ const serializable = allowMissing(expectBoolean);
 const ttl = expectNatural(1, 1000 * LEASE_TTL_SECONDS_MAX);
 
 function toPut(body: { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttl_ms?: number }): Put {
-  const lease = body.ttl_ms === undefined ? 0n : encodeKeyLeaseTtl(body.ttl_ms);
+  const lease = body.ttl_ms === undefined ? 0n : encodeSingleKeyLeaseTtl(body.ttl_ms);
   return createPut(toLatin1(body.key), toLatin1(body.value), lease);
 }
 
@@ -283,10 +283,10 @@ function createTxnValidator(
   isBase64: boolean,
 ): Validator<ParsedRequest> {
   const valueCompare = mapValidator(expectFields({ key, value: allowNull(value) }), (fields) =>
-    compareValue(toLatin1(fields.key), fields.value === null ? undefined : toLatin1(fields.value)),
+    createValueCompare(toLatin1(fields.key), fields.value === null ? undefined : toLatin1(fields.value)),
   );
   const tokenCompare = mapValidator(expectFields({ key, token: expectNatural(1) }), (fields) =>
-    compareLockToken(toLatin1(fields.key), fields.token),
+    createLockTokenCompare(toLatin1(fields.key), fields.token),
   );
   const compare: Validator<Compare> = (input, name) =>
     (isObject(input) && input['token'] !== undefined ? tokenCompare : valueCompare)(input, name);

@@ -8,8 +8,8 @@ import { createSingleKeyRange } from '../../lib/key-range.ts';
 import {
   type DeleteRange,
   type Put,
-  compareValue,
-  encodeKeyLeaseTtl,
+  createValueCompare,
+  encodeSingleKeyLeaseTtl,
   createPut,
   createRangeQuery,
 } from '../../kv/operation.ts';
@@ -32,10 +32,10 @@ function createDecisionRequest(
   buildResponse: (recorded: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeKeyLeaseTtl(RECORD_TTL_MS))];
+  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeSingleKeyLeaseTtl(RECORD_TTL_MS))];
   const txn = {
     kind: 'txn',
-    compares: [compareValue(key, undefined)],
+    compares: [createValueCompare(key, undefined)],
     success: [...writes, ...recordWrites],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;

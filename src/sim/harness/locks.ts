@@ -9,7 +9,7 @@ import {
   type Put,
   type TxnStep,
   type TxnStepResult,
-  decodeKeyLeaseTtl,
+  decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
@@ -79,7 +79,7 @@ export class LockTracker {
   }
 
   #recordAcquisition({ key, lease }: Put, { holder, atMs }: Caller): void {
-    const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
+    const ttlMs = decodeSingleKeyLeaseTtl(lease) ?? Infinity;
     this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
 
@@ -90,7 +90,7 @@ export class LockTracker {
   #recordRewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
-    const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
+    const ttlMs = decodeSingleKeyLeaseTtl(lease) ?? Infinity;
     if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
     else this.#heldLocks.delete(key);
   }

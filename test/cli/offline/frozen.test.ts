@@ -2,7 +2,7 @@
  * Tests data directories that earlier versions wrote. Every later version must find exactly the stored data in them. A new format
  * gets a new fixture, and the old fixtures never change.
  */
-import { type Txn, compareUnchangedSince, createPut, createTxn } from '../../../src/kv/operation.ts';
+import { type Txn, createUnchangedSinceCompare, createPut, createTxn } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { readFileSync, readdirSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -167,7 +167,7 @@ test('old log entries are replayed without the limit on visited keys, although t
   );
   const compares = nestTenTxns(() =>
     createTxn(
-      Array.from({ length: 60 }, () => compareUnchangedSince(createPrefixRange('k/'), 1000)),
+      Array.from({ length: 60 }, () => createUnchangedSinceCompare(createPrefixRange('k/'), 1000)),
       [],
     ),
   );

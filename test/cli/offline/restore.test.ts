@@ -8,7 +8,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
 import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
 import type { KeyValue } from '../../../src/kv/operation.ts';
-import { type Query, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
+import { type Query, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { BackupRestorer, computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
@@ -192,7 +192,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     restore(fs, engine);
     const solo = startNode(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
-      const operation = createPut(key, '1', encodeKeyLeaseTtl(5000));
+      const operation = createPut(key, '1', encodeSingleKeyLeaseTtl(5000));
       return [solo.submit(createWriteRequest(operation)), solo.submit({ kind: 'compact' })];
     });
     for (let i = 0; i < 20; i++) solo.runTurns();

@@ -5,7 +5,7 @@
  * FAILED_PRECONDITION (9), OUT_OF_RANGE (11), UNIMPLEMENTED (12) and UNAVAILABLE (14).
  */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { encodeKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
+import { encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
@@ -329,7 +329,7 @@ describe('data that only native clients can create', () => {
   });
 
   test('neither a put nor a lease grant can use an id that is reserved for per-key leases', async () => {
-    const lease = String(encodeKeyLeaseTtl(5000));
+    const lease = String(encodeSingleKeyLeaseTtl(5000));
     const put = { key: b64('a'), lease };
     for (const [path, request] of [
       ['KV/Put', put],

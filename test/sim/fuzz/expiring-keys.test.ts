@@ -2,7 +2,7 @@
 import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { decodeKeyLeaseTtl } from '../../../src/kv/operation.ts';
+import { decodeSingleKeyLeaseTtl } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
@@ -32,7 +32,7 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
       const rejection = { kind: 'rejected', reason, revision, compactedRevision: 0 } as const;
       return { kind: 'done', index: 1, result: rejection };
     }
-    expiryMsByKey.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * ttlFraction);
+    expiryMsByKey.set(key, nowMs + (decodeSingleKeyLeaseTtl(lease) ?? 0) * ttlFraction);
     return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {
