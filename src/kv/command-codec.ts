@@ -89,7 +89,7 @@ const commandEncoding: BinaryEncoding<Command> = {
     if (put === undefined) return encodings.operation.write(writer, commandOperation);
     writer.latin1(put.key);
     if (expected !== undefined) writer.latin1(expected);
-    writer.characters(put.value);
+    writer.latin1WithoutLength(put.value);
   },
   read(reader) {
     const code = reader.byte();
@@ -115,11 +115,11 @@ function readPut(reader: BinaryReader, flags: number): Put {
   const key = reader.latin1();
   switch (flags & (FLAG_EXPECT_VALUE | FLAG_EXPECT_ABSENT)) {
     case 0:
-      return createPut(key, reader.characters());
+      return createPut(key, reader.latin1WithoutLength());
     case FLAG_EXPECT_VALUE:
-      return createCas(key, reader.latin1(), reader.characters());
+      return createCas(key, reader.latin1(), reader.latin1WithoutLength());
     case FLAG_EXPECT_ABSENT:
-      return createCas(key, undefined, reader.characters());
+      return createCas(key, undefined, reader.latin1WithoutLength());
     default:
       throw reader.createError('a key is expected to be both absent and present');
   }

@@ -11,7 +11,10 @@ import { assert } from './assert.ts';
 const encoder = new TextEncoder();
 const lossyDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** A byte array that occupies its whole ArrayBuffer. TypeScript before 5.7 does not support `Uint8Array<ArrayBuffer>`. */
+/**
+ * A byte array that occupies its whole ArrayBuffer. The type is written as an intersection, because TypeScript before 5.7 does
+ * not support `Uint8Array<ArrayBuffer>`.
+ */
 export type OwnedBytes = Uint8Array & { readonly buffer: ArrayBuffer };
 
 /** Returns whether a value is a `Uint8Array`, even from another realm. For example, jsdom has its own class of that name. */
@@ -89,8 +92,8 @@ export function latin1ToOwnedBuffer(text: string): Buffer {
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
 /**
- * Matches a character above 0xff. V8 knows without scanning that a one-byte string has no such character. A pattern that matched
- * valid strings instead would scan the string, at 0.4 ms per megabyte.
+ * Matches a character above 0xff. This test is fast, because V8 knows without scanning that a string stored with one byte per
+ * character cannot match. Testing that all characters are valid would scan the string, at 0.4 ms per megabyte.
  */
 // oxlint-disable-next-line no-control-regex -- latin-1 includes the control characters
 const NON_LATIN1_CHARACTER = /[^\0-\xff]/;

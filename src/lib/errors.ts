@@ -26,7 +26,7 @@ export const ERROR_CODES = [
   'storage_full', // No majority can write, because disks are full or directories were deleted. Reads still work.
   'paused', // The cluster's virtual time is stopped until the user resumes it.
   'other_cluster', // The node belongs to a different cluster than the client.
-  'simulation_incomplete', // A simulation ran out of time before it had tried every single fault.
+  'simulation_incomplete', // A simulation ran out of time before it had injected each possible fault once.
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];
@@ -80,9 +80,9 @@ export class CorruptionError extends Error {
 }
 
 /**
- * A checksum or the framing of a file proves that the data are not those that were written. Only this error lets a node discard its
- * data and get them again from its peers. Disks fail independently, but invalid data with a valid checksum come from a bug, which
- * may affect all nodes at once.
+ * A wrong checksum or broken framing proves that a file no longer contains the data that were written. This is the only error
+ * after which a node may discard its data and fetch them again from its peers. That is safe because disks fail independently. In
+ * contrast, invalid data with a valid checksum come from a bug, which may affect all nodes at once.
  */
 export class DiskDamageError extends CorruptionError {}
 
@@ -112,7 +112,7 @@ export function getExhaustedResource(error: unknown): ExhaustedResource | undefi
 /** The error codes of file systems that do not support syncing a directory. Any other code means that the sync has failed. */
 export const SYNC_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set(['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
 
-/** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is final. */
+/** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is permanent. */
 export class StorageError extends Error {
   override readonly name = 'StorageError';
 
@@ -125,15 +125,19 @@ export class StorageError extends Error {
  * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are still intact. If the cause
  * was an exhausted resource, the node can continue after a restart.
  */
-export class InterruptedError extends StorageError {}
+export class IncompleteFileChangeError extends StorageError {}
 
-/** Another replica has committed different entries, so acknowledged writes are lost. This replica stops, and keeps its data. */
+/**
+ * Another replica has committed different entries at the same indexes, so acknowledged writes are lost. This replica stops, and
+ * keeps its data.
+ */
 export class CorruptionAlarmError extends Error {
   override readonly name = 'CorruptionAlarmError';
 }
 
 /**
- * Runs an operation that must not be retried. Any {@link StorageError} becomes final, even one caused by an exhausted resource.
+ * Runs an operation that must not be retried. Any {@link StorageError} is rethrown without its cause, so that callers treat it as
+ * permanent even if a resource was exhausted.
  */
 export function runWithoutRetry<T>(run: () => T): T {
   try {

@@ -28,7 +28,10 @@ export class LineSplitter {
     return this.#hasOverflowed;
   }
 
-  /** The unfinished line, once {@link next} has returned undefined. The view is valid until the next call. */
+  /**
+   * The bytes of the unfinished line. Read this only after {@link next} has returned undefined. Any later call of {@link next}
+   * may overwrite the bytes.
+   */
   get unfinishedLine(): Uint8Array {
     return this.#partialLine.subarray(0, this.#partialBytes);
   }
@@ -48,7 +51,8 @@ export class LineSplitter {
   }
 
   /**
-   * Returns the next line without its LF or CR LF, or undefined if no line is complete. The view is valid until the next call.
+   * Returns the next line without its LF or CR LF, or undefined if no line is complete. The next call may overwrite the returned
+   * bytes.
    */
   next(): Uint8Array | undefined {
     const end = this.#chunk.indexOf(LF, this.#offset);

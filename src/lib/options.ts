@@ -3,7 +3,7 @@ import { OxideError, getErrorMessage } from './errors.ts';
 import { findNearestWord } from './nearest.ts';
 import { type Validator, describeValue } from './validate.ts';
 
-/** A validator for each option of `T`. The compiler requires all of them. */
+/** Maps each option of `T` to its validator. Even the optional properties of `T` need a validator. */
 export type OptionValidators<T> = { readonly [Name in keyof T]-?: Validator<Exclude<T[Name], undefined>> };
 
 /** Returns a copy of the options without those that are undefined. */
@@ -76,7 +76,9 @@ export function checkOptions(
     if (validator === undefined) {
       const nearestName = findNearestWord(name, knownNames);
       const hint =
-        nearestName === undefined ? `it knows ${knownNames.join(', ') || 'none'}` : `did you mean ${nearestName}?`;
+        nearestName === undefined
+          ? `valid options: ${knownNames.join(', ') || 'none'}`
+          : `did you mean ${nearestName}?`;
       throw new OxideError('bad_request', `${callName} has no option ${name}: ${hint}`);
     }
     checkedOptions[name] = checkArgument(callName, name, value, validator);

@@ -8,13 +8,13 @@ import { at } from './assert.ts';
  * Randomness for delays and timeouts. Users can choose the same seed for several runs, so this source must not be used to
  * generate ids.
  */
-export type DelaySource = Pick<Random, 'ratio'>;
+export type DelayRandomSource = Pick<Random, 'fraction'>;
 
 /**
- * Randomness for boot ids and request ids, which must never repeat. In real time, this source does not depend on the user's seed.
- * In virtual time, it is derived from the seed of the simulation and the number of times that the node has started.
+ * Randomness for boot ids and request ids, which must never repeat. On a real node, this source does not depend on the user's
+ * seed. In a simulation, it is derived from the seed of the simulation and the number of times that the node has started.
  */
-export type IdSource = Pick<Random, 'uint32' | 'nextUint32'>;
+export type IdRandomSource = Pick<Random, 'uint32' | 'peekedUint32'>;
 
 /** A stream of pseudo-random numbers. It is not cryptographically secure. */
 export class Random {
@@ -39,13 +39,13 @@ export class Random {
     this.#d = next() | 1; // The state must not be all zeros, which is a fixed point.
   }
 
-  /** The next result of {@link uint32}, without advancing the stream. */
-  get nextUint32(): number {
+  /** The value that the next call of {@link uint32} will return. Reading it does not advance the stream. */
+  get peekedUint32(): number {
     return Math.imul(rotateLeft(Math.imul(this.#b, 5), 7), 9) >>> 0;
   }
 
   uint32(): number {
-    const result = this.nextUint32;
+    const result = this.peekedUint32;
     const t = this.#b << 9;
     this.#c ^= this.#a;
     this.#d ^= this.#b;
@@ -57,18 +57,18 @@ export class Random {
   }
 
   /** Returns a number in [0, 1). */
-  ratio(): number {
+  fraction(): number {
     return this.uint32() / 0x1_0000_0000;
   }
 
   /** Returns an integer between `min` and `max`, inclusive. */
   int(min: number, max: number): number {
-    return min + Math.floor(this.ratio() * (max - min + 1));
+    return min + Math.floor(this.fraction() * (max - min + 1));
   }
 
   /** Returns true with the given probability. */
   chance(probability: number): boolean {
-    return this.ratio() < probability;
+    return this.fraction() < probability;
   }
 
   /** Returns a random element of a non-empty list. */

@@ -1,4 +1,4 @@
-/** Formats amounts and tables. */
+/** Formats sizes, counts and tables for display. */
 
 /** Formats a size, such as `512 B`, `1.5 KiB`, `12.0 MiB` or `1.2 GiB`. */
 export function formatBytes(bytes: number): string {

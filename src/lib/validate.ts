@@ -8,15 +8,15 @@ import { sanitize } from './text.ts';
 /** Returns the value if it is valid. Otherwise throws a CorruptionError, whose message refers to the value as `name`. */
 export type Validator<T> = (value: unknown, name: string) => T;
 
-interface Optional<T> {
+interface OptionalValidator<T> {
   readonly optional: Validator<T>;
 }
 
-type Fields = Readonly<Record<string, Validator<unknown> | Optional<unknown>>>;
-type OptionalName<F extends Fields> = { [K in keyof F]: F[K] extends Optional<unknown> ? K : never }[keyof F];
+type Fields = Readonly<Record<string, Validator<unknown> | OptionalValidator<unknown>>>;
+type OptionalKeys<F extends Fields> = { [K in keyof F]: F[K] extends OptionalValidator<unknown> ? K : never }[keyof F];
 type RecordOf<F extends Fields> = {
-  readonly [K in Exclude<keyof F, OptionalName<F>>]: F[K] extends Validator<infer T> ? T : never;
-} & { readonly [K in OptionalName<F>]?: F[K] extends Optional<infer T> ? T : never };
+  readonly [K in Exclude<keyof F, OptionalKeys<F>>]: F[K] extends Validator<infer T> ? T : never;
+} & { readonly [K in OptionalKeys<F>]?: F[K] extends OptionalValidator<infer T> ? T : never };
 
 /** Returns whether a value is a non-negative safe integer. */
 export function isNatural(value: unknown): value is number {
@@ -82,7 +82,7 @@ export function expectPair<A, B>(first: Validator<A>, second: Validator<B>): Val
 }
 
 /** Marks a property of {@link expectFields} as optional. */
-export function allowMissing<T>(validator: Validator<T>): Optional<T> {
+export function allowMissing<T>(validator: Validator<T>): OptionalValidator<T> {
   return { optional: validator };
 }
 

@@ -3,7 +3,7 @@
  * sending between threads, and client-stream.ts for sending between processes. Client-only programs load this file, so it must
  * not import the Raft implementation.
  */
-import { type Schema, bytes, array, presenceFlag, natural, optional, text, variants } from '../lib/codec/schema.ts';
+import { type Schema, bytes, array, presenceFlag, natural, optional, text, taggedUnion } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
@@ -27,14 +27,14 @@ const id = natural(1);
 const nodeId = natural(1, LIMITS.nodeIdMax);
 /** The `host:port` of a member. */
 export const address: Schema<string> = text(LIMITS.addressCharsMax);
-const change: Schema<MemberChange> = variants({
+const change: Schema<MemberChange> = taggedUnion({
   add: [1, { node: nodeId, address }],
   addLearner: [2, { node: nodeId, address }],
   promote: [3, { node: nodeId }],
   remove: [4, { node: nodeId }],
 });
 /** The schema of client requests. Recordings of simulation runs use it too. */
-export const request: Schema<Request> = variants(
+export const request: Schema<Request> = taggedUnion(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],
     query: [3, { query, serializable: optional(presenceFlag) }],
@@ -51,7 +51,7 @@ export const request: Schema<Request> = variants(
  * The schema of all replies except `status`. The schema of `status` is in codec.ts, because it needs imports from the Raft
  * implementation.
  */
-export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
+export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = taggedUnion(
   {
     ok: [1, { index: anyNatural }],
     session: [3, { id }],
@@ -74,7 +74,7 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
   },
 );
 
-export const clientItem: Schema<ClientItem> = variants(
+export const clientItem: Schema<ClientItem> = taggedUnion(
   {
     request: [1, { id: anyNatural, request }],
     watch: [2, { id: anyNatural, watch }],
@@ -89,6 +89,6 @@ export const clientItem: Schema<ClientItem> = variants(
     }),
   },
 );
-export const eventItem: Schema<Extract<NodeItem, { readonly kind: 'event' }>> = variants({
+export const eventItem: Schema<Extract<NodeItem, { readonly kind: 'event' }>> = taggedUnion({
   event: [1, { id: anyNatural, event }],
 });

@@ -5,7 +5,7 @@
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';
-import { type Schema, natural, extendVariants, text, converted } from '../lib/codec/schema.ts';
+import { type Schema, natural, extendUnion, text, converted } from '../lib/codec/schema.ts';
 import { type ProtobufListCodec, createProtobufListCodec } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import { type ClientItem, type NodeItem, replyWithoutStatus, clientItem, eventItem } from './client-messages.ts';
@@ -47,10 +47,10 @@ const document: Schema<DocumentReply['document']> = converted(text(STATUS_CHARS_
   const parsed = parseJson(json);
   return isObject(parsed) ? parsed : undefined;
 });
-const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
+const reply: Schema<RemoteReply> = extendUnion(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS_CODEC = createProtobufListCodec(clientItem, ITEMS_MAX);
 const NODE_ITEMS_CODEC = createProtobufListCodec(
-  extendVariants(eventItem, { reply: [2, { id: natural(), reply }] }),
+  extendUnion(eventItem, { reply: [2, { id: natural(), reply }] }),
   ITEMS_MAX,
 );
 

@@ -9,12 +9,12 @@ import {
   bigInteger as id64,
   bigNatural as uid64,
   bytes,
-  flag,
+  bool,
   latin1,
   array,
   natural,
   clampedInteger as int64,
-  nested,
+  recursive,
   numbered,
   struct,
   openEnumeration as oneOf,
@@ -59,25 +59,25 @@ export const RangeRequest = message({
   revision: int64,
   sort_order: oneOf('NONE', 'ASCEND', 'DESCEND'),
   sort_target: oneOf('KEY', 'VERSION', 'CREATE', 'MOD', 'VALUE'),
-  serializable: flag,
-  keys_only: flag,
-  count_only: flag,
+  serializable: bool,
+  keys_only: bool,
+  count_only: bool,
   min_mod_revision: int64,
   max_mod_revision: int64,
   min_create_revision: int64,
   max_create_revision: int64,
 });
-export const RangeResponse = message({ header, kvs: array(KeyValue), more: flag, count: int64 });
+export const RangeResponse = message({ header, kvs: array(KeyValue), more: bool, count: int64 });
 export const PutRequest = message({
   key,
   value: latin1,
   lease: id64,
-  prev_kv: flag,
-  ignore_value: flag,
-  ignore_lease: flag,
+  prev_kv: bool,
+  ignore_value: bool,
+  ignore_lease: bool,
 });
 export const PutResponse = message({ header, prev_kv: orUndefined(KeyValue) });
-export const DeleteRangeRequest = message({ key, range_end: key, prev_kv: flag });
+export const DeleteRangeRequest = message({ key, range_end: key, prev_kv: bool });
 export const DeleteRangeResponse = message({ header, deleted: int64, prev_kvs: array(KeyValue) });
 
 export const Compare = message({
@@ -121,8 +121,8 @@ export interface TxnResponseMessage {
 export interface ResponseOpMessage extends RecordOf<typeof responses> {
   readonly response_txn: TxnResponseMessage | undefined;
 }
-const nestedRequest = nested((): Schema<TxnRequestMessage> => TxnRequest, 1, TXN_OPERATIONS_MAX);
-const nestedResponse = nested((): Schema<TxnResponseMessage> => TxnResponse, 1, TXN_OPERATIONS_MAX);
+const nestedRequest = recursive((): Schema<TxnRequestMessage> => TxnRequest, 1, TXN_OPERATIONS_MAX);
+const nestedResponse = recursive((): Schema<TxnResponseMessage> => TxnResponse, 1, TXN_OPERATIONS_MAX);
 const RequestOp: Schema<RequestOpMessage> = struct({ ...requests, request_txn: orUndefined(nestedRequest) });
 const ResponseOp: Schema<ResponseOpMessage> = struct({
   ...responses,
@@ -136,18 +136,18 @@ export const TxnRequest = message({
   success: requestOps,
   failure: requestOps,
 });
-export const TxnResponse = message({ header, succeeded: flag, responses: array(ResponseOp) });
-export const CompactionRequest = message({ revision: int64, physical: flag });
+export const TxnResponse = message({ header, succeeded: bool, responses: array(ResponseOp) });
+export const CompactionRequest = message({ revision: int64, physical: bool });
 
 export const WatchCreateRequest = message({
   key,
   range_end: key,
   start_revision: int64,
-  progress_notify: flag,
+  progress_notify: bool,
   filters: array(oneOf('NOPUT', 'NODELETE'), ITEMS_MAX),
-  prev_kv: flag,
+  prev_kv: bool,
   watch_id: int64,
-  fragment: flag,
+  fragment: bool,
 });
 /** Exactly one field is set. */
 export const WatchRequest = message({
@@ -158,11 +158,11 @@ export const WatchRequest = message({
 export const WatchResponse = message({
   header,
   watch_id: int64,
-  created: flag,
-  canceled: flag,
+  created: bool,
+  canceled: bool,
   compact_revision: int64,
   cancel_reason: line,
-  fragment: flag,
+  fragment: bool,
   events: numbered(11, array(Event)),
 });
 
@@ -171,7 +171,7 @@ export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error:
 /** This message is used for all requests that carry only a lease id. */
 export const LeaseRequest = message({ ID: id64 });
 export const LeaseKeepAliveResponse = message({ header, ID: id64, TTL: int64 });
-export const LeaseTimeToLiveRequest = message({ ID: id64, keys: flag });
+export const LeaseTimeToLiveRequest = message({ ID: id64, keys: bool });
 /** `TTL` is the time that the lease has left, in seconds. */
 export const LeaseTimeToLiveResponse = message({
   header,
@@ -187,10 +187,10 @@ export const Member = message({
   name: line,
   peerURLs: array(line),
   clientURLs: array(line),
-  isLearner: flag,
+  isLearner: bool,
 });
 export const MembersResponse = message({ header, members: array(Member) });
-export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: flag });
+export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: bool });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: array(Member) });
 /** This message is used for all requests that carry only a member id. */
 export const MemberRequest = message({ ID: uid64 });
@@ -213,7 +213,7 @@ export const StatusResponse = message({
   raftAppliedIndex: int64,
   errors: array(line),
   dbSizeInUse: int64,
-  isLearner: flag,
+  isLearner: bool,
 });
 /** Requests the hash of all keys up to a revision. */
 export const HashKVRequest = message({ revision: int64 });

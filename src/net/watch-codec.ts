@@ -1,7 +1,7 @@
 /** The schemas of watches and their events, and of the parts that other messages share with them. */
 import {
   type Schema,
-  flag,
+  bool,
   named,
   natural,
   struct,
@@ -9,7 +9,7 @@ import {
   optional,
   orUndefined,
   text,
-  variants,
+  taggedUnion,
   converted,
 } from '../lib/codec/schema.ts';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
@@ -40,10 +40,10 @@ export const watch: Schema<WatchRequest> = struct({
   range,
   after: orUndefined(natural()),
   skip: optional(natural()),
-  prevKv: flag,
+  prevKv: bool,
 });
 export const event: Schema<WatchEvent> = converted(
-  variants({
+  taggedUnion({
     started: [1, { revision: natural() }],
     read: [2, { changes }],
     error: [3, { code: errorCode, message: truncatedText, leader: optional(leader) }],

@@ -7,7 +7,7 @@
  * process ends, but the keys in memory can still be read and exported.
  */
 import {
-  InterruptedError,
+  IncompleteFileChangeError,
   type ExhaustedResource,
   StorageError,
   getErrorCode,
@@ -366,7 +366,7 @@ export class DiskQuota {
         logStore.write(write, Math.max(SEGMENT_BYTES_MIN, this.spareBytes / SEGMENTS_MIN));
       }
     } catch (error) {
-      if (error instanceof InterruptedError || !this.#isObstacle(error)) throw error;
+      if (error instanceof IncompleteFileChangeError || !this.#isObstacle(error)) throw error;
       this.#retryAtMs = nowMs + RETRY_MS;
       this.#obstacle = getExhaustedResource(error) ?? 'directory';
       return false;

@@ -1,5 +1,5 @@
 /** The environment and the options of a node. */
-import type { DelaySource, IdSource } from '../lib/random.ts';
+import type { DelayRandomSource, IdRandomSource } from '../lib/random.ts';
 import type { Transport } from '../net/protocol.ts';
 import type { RaftConfig } from '../raft/config.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -18,10 +18,10 @@ export interface NodeEnv {
   /** Opens the storage of the state machine below the node's directory. Called once; the node closes it. */
   readonly openStore: (fs: FileSystem, directory: string) => CheckpointStore;
   /** Generates election timeouts. */
-  readonly random: DelaySource;
-  readonly ids: IdSource;
+  readonly random: DelayRandomSource;
+  readonly ids: IdRandomSource;
   /** Generates session ids, which clients must not be able to predict. Only a replayable run may derive them from a seed. */
-  readonly secureRandom: Pick<IdSource, 'uint32'>;
+  readonly secureRandom: Pick<IdRandomSource, 'uint32'>;
   /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
   /** Requests another turn soon. It may be called at any time, even within a turn. */

@@ -8,7 +8,7 @@
  *                    it belongs to the write in the next record, whose entries may be missing after a crash.
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { type Schema, createCodec, flag, integer, struct } from '../lib/codec/schema.ts';
+import { type Schema, createCodec, bool, integer, struct } from '../lib/codec/schema.ts';
 import { type Entry, type LogIndex, decodeEntries, encodeEntries } from '../raft/entry.ts';
 import type { HardState, LogPosition, Write } from '../raft/messages.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
@@ -22,12 +22,12 @@ const hardStateSchema: Schema<HardState> = struct({ term: integer, vote: integer
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
 const WRITE_HEADER_CODEC = createCodec(
   'write',
-  struct({ hardState: hardStateSchema, hasAppend: flag, after: integer }),
+  struct({ hardState: hardStateSchema, hasAppend: bool, after: integer }),
 );
 const WRITE_HEADER_BYTES = 33;
 const RESTART_CODEC = createCodec(
   'restart',
-  struct({ hardState: hardStateSchema, base: struct({ index: integer, term: integer }), keepLog: flag }),
+  struct({ hardState: hardStateSchema, base: struct({ index: integer, term: integer }), keepLog: bool }),
 );
 
 export function encodeWrite(hardState: HardState, append: Write['append']): readonly Uint8Array[] {

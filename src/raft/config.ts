@@ -1,5 +1,5 @@
 /** The initial state of a replica, its settings and their defaults. */
-import type { DelaySource, IdSource } from '../lib/random.ts';
+import type { DelayRandomSource, IdRandomSource } from '../lib/random.ts';
 import type { Entry, NodeId } from './entry.ts';
 import type { Config } from './membership.ts';
 import type { HardState, LogPosition, LostLog } from './messages.ts';
@@ -24,8 +24,8 @@ export interface RaftOptions {
    */
   readonly lostLog?: LostLog | undefined;
   /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
-  readonly random: DelaySource;
-  readonly ids: IdSource;
+  readonly random: DelayRandomSource;
+  readonly ids: IdRandomSource;
   readonly config?: Partial<RaftConfig> | undefined;
   /** Only lessons and tests replace the rules. */
   readonly rules?: Rules | undefined;

@@ -3,7 +3,7 @@
  * message that depends on a write is held back until that write is durable.
  */
 import { assert, unreachable } from '../lib/assert.ts';
-import type { DelaySource, IdSource } from '../lib/random.ts';
+import type { DelayRandomSource, IdRandomSource } from '../lib/random.ts';
 import { LeaderStickiness } from './leader-stickiness.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import { type RaftConfig, type RaftOptions, resolveRaftConfig } from './config.ts';
@@ -89,8 +89,8 @@ export class Core {
    * only after stepping down. `steppedDownMs` is the time of that step-down.
    */
   pendingTransfer: { readonly id: number; readonly to: NodeId; steppedDownMs: number | undefined } | undefined;
-  readonly #random: DelaySource;
-  readonly #ids: IdSource;
+  readonly #random: DelayRandomSource;
+  readonly #ids: IdRandomSource;
 
   nowMs: number;
   /** When the timer fires: the election timer of a follower or candidate, or the heartbeat timer of a leader. */
@@ -270,7 +270,7 @@ export class Core {
     // The offset and a slow disk change only how long a node waits, never whether it may win.
     let offset = timeoutOffset;
     if (this.isExhausted || this.nowMs < this.#backoffUntilMs) offset += BACKOFF_TIMEOUT_OFFSET;
-    this.deadlineMs = this.nowMs + electionMs * (1 + offset + timeoutSpread * this.#random.ratio());
+    this.deadlineMs = this.nowMs + electionMs * (1 + offset + timeoutSpread * this.#random.fraction());
   }
 
   /** Returns a random 32-bit id. The chance that this node chose the same id before a restart is one in four billion. */

@@ -2,7 +2,7 @@
  * Renders `/metrics` in the text format of Prometheus, from the counters of a node and its server and the values of `status`.
  * Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
-import { BUCKET_SECONDS, Histogram } from '../lib/histogram.ts';
+import { BUCKET_BOUNDS_SECONDS, Histogram } from '../lib/histogram.ts';
 import { type TrafficCounters, NO_TRAFFIC } from '../net/peer-traffic.ts';
 import { type NodeMetrics, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
@@ -198,7 +198,7 @@ function formatHistogram(
     let sum = 0;
     counts.forEach((count, bucket) => {
       sum += count;
-      lines.push(formatSample(`${name}_bucket`, [{ ...labels, le: BUCKET_SECONDS[bucket] ?? '+Inf' }, sum]));
+      lines.push(formatSample(`${name}_bucket`, [{ ...labels, le: BUCKET_BOUNDS_SECONDS[bucket] ?? '+Inf' }, sum]));
     });
     lines.push(formatSample(`${name}_sum`, [labels, sumSeconds]), formatSample(`${name}_count`, [labels, sum]));
   }

@@ -114,7 +114,7 @@ export interface CheckpointStore {
    * and its compacted revision is 0. The checkpoint's index must be higher than that of the newest checkpoint, and no checkpoint
    * write may be in progress. The installation is durable on return; a crash before that leaves the older checkpoint.
    *
-   * Throws InterruptedError if the node must be restarted, and StorageError for other failures. If the cause is resource
+   * Throws IncompleteFileChangeError if the node must be restarted, and StorageError for other failures. If the cause is resource
    * exhaustion, the call may be retried with the same checkpoint. Until the call succeeds, the store may only be used for reads
    * and {@link receive}.
    */

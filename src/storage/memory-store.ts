@@ -3,7 +3,7 @@
  * whole state, and is written in slices from a frozen view of the engine. Opening the store reads the newest into memory.
  */
 import { assert } from '../lib/assert.ts';
-import { InterruptedError, StorageError } from '../lib/errors.ts';
+import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
 import { CheckpointSteps } from './checkpoint-steps.ts';
 import type {
   Checkpoint,
@@ -86,7 +86,7 @@ export class MemoryStore implements CheckpointStore {
       this.newestCheckpoint = this.#load(file);
     } catch (error) {
       // The load was interrupted, so the engine has lost its old versions and holds only some of the new ones.
-      throw error instanceof StorageError ? new InterruptedError(error.message, { cause: error }) : error;
+      throw error instanceof StorageError ? new IncompleteFileChangeError(error.message, { cause: error }) : error;
     } finally {
       file.close();
     }

@@ -130,7 +130,7 @@ class ExhaustionAttack {
 
   #runRandomAction(): void {
     const random = this.#random;
-    const roll = random.ratio();
+    const roll = random.fraction();
     if (this.#term === 0 || roll < 0.4) this.#startElection();
     else if (roll < 0.5) this.#compact();
     else if (roll < 0.6) this.#sendSnapshot();

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 
-import { InterruptedError, StorageError } from '../../src/lib/errors.ts';
+import { IncompleteFileChangeError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
@@ -136,7 +136,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           };
           const failure = catchStorageError(() => store.install(incoming));
           isPastLastCall = failure === undefined;
-          const isFatal = failure instanceof InterruptedError || failure?.isResourceExhausted === false;
+          const isFatal = failure instanceof IncompleteFileChangeError || failure?.isResourceExhausted === false;
           if (failure !== undefined && !isFatal) {
             failures += 1;
             expect(() => store.install(incoming)).toThrow(StorageError);

@@ -21,7 +21,7 @@ class Replica {
 
   constructor(random: Random) {
     this.#offsetMs = random.int(0, 1_000_000);
-    this.#rate = 1 + DRIFT_MAX * (2 * random.ratio() - 1);
+    this.#rate = 1 + DRIFT_MAX * (2 * random.fraction() - 1);
   }
 
   toLocalMs(nowMs: number): number {

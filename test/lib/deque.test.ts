@@ -35,7 +35,7 @@ describe('Deque', () => {
       const deque = new Deque<number>(limit);
       let model: number[] = [];
       for (let i = 0; i < 400; i++) {
-        const roll = random.ratio();
+        const roll = random.fraction();
         if (roll < 0.55) {
           const hasCapacity = model.length < limit;
           if (hasCapacity) model.push(i);

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { BUCKET_SECONDS, Histogram } from '../../src/lib/histogram.ts';
+import { BUCKET_BOUNDS_SECONDS, Histogram } from '../../src/lib/histogram.ts';
 
 test('a histogram counts each duration in the first bucket whose upper bound it does not exceed', () => {
   const histogram = new Histogram();
@@ -13,6 +13,6 @@ test('a histogram counts each duration in the first bucket whose upper bound it 
     [17, 1],
     [18, 1],
   ]);
-  expect(BUCKET_SECONDS[4]).toBe(0.0016);
+  expect(BUCKET_BOUNDS_SECONDS[4]).toBe(0.0016);
   expect(histogram.sumSeconds).toBeCloseTo(33.10901);
 });

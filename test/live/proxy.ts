@@ -199,7 +199,7 @@ class Pipe {
     for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)]) {
       if (part.length === 0) continue;
       const earliestMs = this.#delayedChunks.at(-1)?.dueMs ?? 0;
-      const dueMs = performance.now() + delayMs * (0.5 + this.#random.ratio());
+      const dueMs = performance.now() + delayMs * (0.5 + this.#random.fraction());
       this.#delayedChunks.push({ chunk: part, dueMs: Math.max(earliestMs, delayMs === 0 ? 0 : dueMs) });
       this.#delayedBytes += part.length;
     }

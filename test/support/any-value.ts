@@ -26,7 +26,7 @@ const BOUNDARY_NUMBERS = [
 ];
 const BOUNDARY_BIGINTS = [0n, 1n, 2n ** 53n, 2n ** 62n + 5n, 2n ** 63n - 1n];
 
-const shouldOmit = (random: Random, depth: number): boolean => depth > DEPTH_MAX || random.ratio() < 0.5;
+const shouldOmit = (random: Random, depth: number): boolean => depth > DEPTH_MAX || random.fraction() < 0.5;
 
 function generateBytes(random: Random): Uint8Array {
   return Uint8Array.from({ length: random.pick([0, 1, 3, 127, 128, 300]) }, () => random.int(0, 255));
@@ -57,7 +57,7 @@ function tryPredicate(predicate: () => boolean): boolean {
 }
 
 const generateLatin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
-const generateBoolean: Generate = (random) => random.ratio() < 0.5;
+const generateBoolean: Generate = (random) => random.fraction() < 0.5;
 
 const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
   natural:
@@ -119,7 +119,7 @@ const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
       (value) => value !== undefined && schema.fromInner(schema.toInner(value)) !== undefined,
       random,
     ),
-  nested:
+  recursive:
     ({ inner }) =>
     (random, depth) =>
       compileGenerator(inner())(random, depth + 1),

@@ -24,7 +24,7 @@ import {
 import { at, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type KeyRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import * as m from '../../net/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
@@ -43,7 +43,7 @@ function defineMethod<TRequest, TResponse>(
   request: ProtobufCodec<TRequest>,
   response: ProtobufCodec<TResponse>,
 ) {
-  return <T>(value: Sparse<TRequest>, convertResponse: (response: TResponse) => T): Call<T> => ({
+  return <T>(value: DeepPartial<TRequest>, convertResponse: (response: TResponse) => T): Call<T> => ({
     path: `/etcdserverpb.${path}`,
     encodeRequest: (reservedBytes) => request.encode(value, reservedBytes),
     decodeResponse: (bytes) => convertResponse(response.decode(bytes)),
@@ -224,7 +224,7 @@ const SORT_TARGETS = {
 } as const;
 const COMPARE_RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
 
-function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
+function encodeTxn({ compares, success, failure }: Txn): DeepPartial<m.TxnRequestMessage> {
   return {
     compare: compares.map(encodeCompare),
     success: success.map(encodeTxnStep),
@@ -232,7 +232,7 @@ function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMess
   };
 }
 
-function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
+function encodeTxnStep(step: TxnStep): DeepPartial<m.RequestOpMessage> {
   switch (step.kind) {
     case 'range':
       return {
@@ -267,7 +267,7 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
   }
 }
 
-function encodeCompare(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
+function encodeCompare(compare: Compare): DeepPartial<TypeOf<typeof m.Compare>> {
   const commonFields = { ...encodeKeyRange(compare.range), result: COMPARE_RESULTS[compare.result] };
   switch (compare.kind) {
     case 'version':

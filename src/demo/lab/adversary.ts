@@ -325,7 +325,7 @@ export class Adversary {
       id: simulation.steps.length,
       node: node.id,
       trigger,
-      randomValue: this.#random.ratio(),
+      randomValue: this.#random.fraction(),
     });
     const persistenceChecker = this.#persistenceChecker;
     const stateLoss = step === undefined ? undefined : persistenceChecker?.findStateLoss(simulation, step);

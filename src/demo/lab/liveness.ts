@@ -62,7 +62,7 @@ class FaultFreePhase {
       id,
       node,
       trigger,
-      randomValue: this.#random.ratio(),
+      randomValue: this.#random.fraction(),
       atMs: this.nowMs,
     });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });

@@ -142,7 +142,7 @@ export class LabSimulation {
         id: -node.id,
         node: node.id,
         trigger: { kind: 'restart' },
-        randomValue: random.ratio(),
+        randomValue: random.fraction(),
       };
       this.#boot(node, this.#recordStep(this.startSteps, action, { kind: 'restart', isTorn: false }));
     }

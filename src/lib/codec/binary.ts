@@ -7,7 +7,7 @@ import {
   type SchemaNode,
   type SchemaNodeOfKind,
   createCheckedEncoding,
-  createNestedEncoding,
+  createRecursiveEncoding,
   createCompiler,
   createConvertingEncoding,
 } from './schema-node.ts';
@@ -24,8 +24,8 @@ const flag: AnyBinaryEncoding = {
 };
 
 /**
- * Adds `bytesMin` to an encoding. It avoids the spread operator, because V8 is faster when all encodings have the same hidden
- * class.
+ * Adds `bytesMin` to an encoding. The properties are listed rather than spread, so that all encodings have the same hidden class
+ * in V8, which is faster.
  */
 const withBytesMin = (bytesMin: number, { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>): AnyBinaryEncoding => ({
   bytesMin,
@@ -110,7 +110,7 @@ const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
     withBytesMin(compile(schema.inner).bytesMin, createCheckedEncoding(schema, compile(schema.inner))),
   converted: (schema) =>
     withBytesMin(compile(schema.inner).bytesMin, createConvertingEncoding(schema, compile(schema.inner))),
-  nested: (schema) => withBytesMin(schema.bytesMin, createNestedEncoding(schema, compile)),
+  recursive: (schema) => withBytesMin(schema.bytesMin, createRecursiveEncoding(schema, compile)),
   prefixed({ inner, constant }) {
     const encoding = compile(inner);
     return {
@@ -130,7 +130,7 @@ const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
 
 function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKind<'struct'>): AnyBinaryEncoding {
   const bitFieldNames: string[] = [];
-  const valueFields: { name: string; encoding: AnyBinaryEncoding; mask: number; isAlwaysSet: boolean }[] = [];
+  const valueFields: { name: string; encoding: AnyBinaryEncoding; presenceBit: number; alwaysHasKey: boolean }[] = [];
   const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
   let nextPresenceBit = 1;
   for (const [name, field] of Object.entries(fields)) {
@@ -142,28 +142,28 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
       valueFields.push({
         name,
         encoding: value,
-        mask: isOptional ? nextPresenceBit : 0,
-        isAlwaysSet: !isOptional || field.missingAs === 'undefined',
+        presenceBit: isOptional ? nextPresenceBit : 0,
+        alwaysHasKey: !isOptional || field.missingAs === 'undefined',
       });
     if (isOptional) nextPresenceBit *= 2;
   }
-  const optionalFields = valueFields.filter(({ mask }) => mask > 0);
+  const optionalFields = valueFields.filter(({ presenceBit }) => presenceBit > 0);
   const presenceMask = nextPresenceBit - 1;
   const bitFieldMask = 2 ** bitFieldNames.length - 1;
-  const maskBytes = Math.min(1, presenceMask) + Math.min(1, bitFieldMask);
+  const flagByteCount = Math.min(1, presenceMask) + Math.min(1, bitFieldMask);
   return {
     bytesMin: valueFields.reduce(
-      (sum, { encoding: { bytesMin }, mask }) => sum + (mask === 0 ? bytesMin : 0),
-      maskBytes,
+      (sum, { encoding: { bytesMin }, presenceBit }) => sum + (presenceBit === 0 ? bytesMin : 0),
+      flagByteCount,
     ),
     write(writer, value: Readonly<Record<string, unknown>>) {
       let presentBits = 0;
       if (presenceMask > 0) {
-        for (const { name, mask } of optionalFields) if (value[name] !== undefined) presentBits |= mask;
+        for (const { name, presenceBit } of optionalFields) if (value[name] !== undefined) presentBits |= presenceBit;
         writer.byte(presentBits);
       }
-      for (const { name, encoding, mask } of valueFields)
-        if ((presentBits & mask) === mask) encoding.write(writer, value[name]);
+      for (const { name, encoding, presenceBit } of valueFields)
+        if ((presentBits & presenceBit) === presenceBit) encoding.write(writer, value[name]);
       if (bitFieldMask === 0) return;
       let setBits = 0;
       for (let i = 0; i < bitFieldNames.length; i++) if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;
@@ -173,9 +173,9 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
       const presentBits = presenceMask === 0 ? 0 : reader.flags(presenceMask);
       if (customDecoder !== undefined) return customDecoder(readers, reader, presentBits);
       const value: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-      for (const { name, encoding, mask, isAlwaysSet } of valueFields) {
-        if ((presentBits & mask) === mask) value[name] = encoding.read(reader);
-        else if (isAlwaysSet) value[name] = undefined;
+      for (const { name, encoding, presenceBit, alwaysHasKey } of valueFields) {
+        if ((presentBits & presenceBit) === presenceBit) value[name] = encoding.read(reader);
+        else if (alwaysHasKey) value[name] = undefined;
       }
       if (bitFieldMask === 0) return value;
       const setBits = reader.flags(bitFieldMask);
@@ -187,26 +187,26 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
 
 function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): AnyBinaryEncoding {
   const byCode: AnyBinaryEncoding[] = [];
-  const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryEncoding }> = {};
+  const byKind: Record<string, { readonly code: number; readonly encoding: AnyBinaryEncoding }> = {};
   for (const [kind, { number, value }] of Object.entries(inner)) {
     const code = number - 1;
     assert(byCode[code] === undefined, 'Two variants have the same code');
-    const record = compile(value);
-    byCode[code] = record;
-    byKind[kind] = { code, record };
+    const encoding = compile(value);
+    byCode[code] = encoding;
+    byKind[kind] = { code, encoding };
   }
   return {
     bytesMin: 1 + Math.min(...byCode.map(({ bytesMin }) => bytesMin)),
     write(writer, value: { readonly kind: string }) {
-      const { code, record } = defined(byKind[value.kind], 'variant');
+      const { code, encoding } = defined(byKind[value.kind], 'variant');
       writer.byte(code);
-      record.write(writer, value);
+      encoding.write(writer, value);
     },
     read(reader) {
       const code = reader.byte();
-      const record = byCode[code];
-      if (record === undefined) throw reader.createError(`kind is 0x${code.toString(16)}`);
-      return record.read(reader);
+      const encoding = byCode[code];
+      if (encoding === undefined) throw reader.createError(`kind is 0x${code.toString(16)}`);
+      return encoding.read(reader);
     },
   };
 }

@@ -2,39 +2,39 @@
 import { isBytes } from '../bytes.ts';
 import type { SchemaNode, SchemaNodeOfKind } from './schema-node.ts';
 
-export interface Property {
+export interface FieldDescriptor {
   readonly name: string;
   /** The Protobuf field number, starting at 1. */
   readonly number: number;
-  readonly value: SchemaNode;
-  /** The schema of the list, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
-  readonly list: SchemaNodeOfKind<'array'> | undefined;
+  readonly valueSchema: SchemaNode;
+  /** The array schema, if this is a repeated field in Protobuf. For such a field, an empty list is the same as a missing one. */
+  readonly repeatedSchema: SchemaNodeOfKind<'array'> | undefined;
   /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
   readonly defaultValue: unknown;
   /** A field is required if it is not optional and has no default value. */
   readonly isRequired: boolean;
 }
 
-/** Returns the fields of an object, and the value that an empty message decodes to. */
-export function listProperties({ fields, variant }: SchemaNodeOfKind<'struct'>): {
-  readonly properties: readonly Property[];
+/** Returns a descriptor for each field of a struct, and the value that an empty message decodes to. */
+export function describeFields({ fields, variant }: SchemaNodeOfKind<'struct'>): {
+  readonly descriptors: readonly FieldDescriptor[];
   readonly emptyValue: Readonly<Record<string, unknown>>;
 } {
   const emptyValue: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-  const properties = Object.entries(fields).map(([name, field], position) => {
+  const descriptors = Object.entries(fields).map(([name, field], position) => {
     const isOptional = field.kind === 'optional' || field.kind === 'withPresenceByte';
     const defaultValue = isOptional ? undefined : getDefaultValue(field);
     if (field.kind !== 'optional' || field.missingAs === 'undefined') emptyValue[name] = defaultValue;
     return {
       name,
       number: field.number ?? position + 1,
-      value: isOptional ? field.value : field,
-      list: field.kind === 'array' ? field : undefined,
+      valueSchema: isOptional ? field.value : field,
+      repeatedSchema: field.kind === 'array' ? field : undefined,
       defaultValue,
       isRequired: !isOptional && defaultValue === undefined,
     };
   });
-  return { properties, emptyValue };
+  return { descriptors, emptyValue };
 }
 
 function getDefaultValue(schema: SchemaNode): unknown {
@@ -45,8 +45,11 @@ function getDefaultValue(schema: SchemaNode): unknown {
   return defaultValue === undefined ? undefined : schema.fromInner(defaultValue);
 }
 
-/** Wraps a union, or a list that is not a field, in an object with one field. */
-export function wrapInObject(schema: SchemaNodeOfKind<'variants' | 'array'>): SchemaNodeOfKind<'converted'> {
+/**
+ * Wraps a union or an array in a struct in which one field is set. Protobuf needs this wrapper, because a `oneof` or a repeated
+ * field can exist only inside a message.
+ */
+export function wrapInStruct(schema: SchemaNodeOfKind<'variants' | 'array'>): SchemaNodeOfKind<'converted'> {
   const isUnion = schema.kind === 'variants';
   return {
     kind: 'converted',
@@ -57,7 +60,7 @@ export function wrapInObject(schema: SchemaNodeOfKind<'variants' | 'array'>): Sc
 }
 
 /** Returns whether a value is omitted from the encoding, because it is undefined or the default. */
-export function isOmitted({ defaultValue }: Property, value: unknown): boolean {
+export function isOmitted({ defaultValue }: FieldDescriptor, value: unknown): boolean {
   if (value === undefined || value === defaultValue) return true;
   return typeof defaultValue === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
 }

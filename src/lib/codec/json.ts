@@ -5,8 +5,8 @@
 import { fromLatin1, toLatin1, toBase64 } from '../bytes.ts';
 import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
-import type { Schema, Sparse } from './schema.ts';
-import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
+import type { Schema, DeepPartial } from './schema.ts';
+import { wrapInStruct, isOmitted, describeFields, convertInteger } from './defaults.ts';
 import {
   type Validator,
   expectBoolean,
@@ -80,7 +80,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
     };
   },
   struct: createStructEncoding,
-  variants: (schema) => compile(wrapInObject(schema)),
+  variants: (schema) => compile(wrapInStruct(schema)),
   checked(schema) {
     const encoding = compile(schema.inner);
     return {
@@ -97,7 +97,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
       fromJson: mapValidator(encoding.fromJson, (json) => schema.fromInner(json)),
     };
   },
-  nested: createNestedEncoding,
+  recursive: createRecursiveEncoding,
   prefixed: ({ inner }) => compile(inner),
   custom: ({ inner }) => compile(inner),
 });
@@ -124,7 +124,7 @@ function parseBase64(json: unknown, name: string): Uint8Array {
   return isValid ? bytes : throwValidationError(json, name, 'base64');
 }
 
-function createNestedEncoding({ inner, depthMax }: SchemaNodeOfKind<'nested'>): Encoding {
+function createRecursiveEncoding({ inner, depthMax }: SchemaNodeOfKind<'recursive'>): Encoding {
   let depth = 0;
   return {
     toJson: (value) => compile(inner()).toJson(value),
@@ -141,11 +141,11 @@ function createNestedEncoding({ inner, depthMax }: SchemaNodeOfKind<'nested'>): 
 }
 
 function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
-  const { properties, emptyValue } = listProperties(schema);
-  const compiledFields = properties.map((property) => ({
+  const { descriptors, emptyValue } = describeFields(schema);
+  const compiledFields = descriptors.map((property) => ({
     ...property,
     camelCaseName: property.name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
-    encoding: compile(property.value),
+    encoding: compile(property.valueSchema),
   }));
   return {
     toJson(value: Readonly<Record<string, unknown>>) {
@@ -169,7 +169,7 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
 }
 
 export interface JsonCodec<T> {
-  toJson(value: Sparse<T>): unknown;
+  toJson(value: DeepPartial<T>): unknown;
   /** @throws OxideError `bad_request` */
   fromJson(json: unknown): T;
 }

@@ -1,6 +1,6 @@
 /** Generates a `.proto` file from a schema (schema.ts), for programs in other languages. */
 import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
-import { wrapInObject, listProperties } from './defaults.ts';
+import { wrapInStruct, describeFields } from './defaults.ts';
 
 /** The declarations of one scope, which is either the file or a message. */
 interface Scope {
@@ -9,7 +9,10 @@ interface Scope {
   readonly topLevelMessages: Map<string, string>;
 }
 
-/** Adds the declarations that a type needs to the scope, and returns the type's name. `name` is the field that has this type. */
+/**
+ * Adds the declarations that a type needs to the scope, and returns the name of the type. The parameter `name` is the name of the
+ * field that has this type.
+ */
 type TypeDeclarer = (name: string, scope: Scope) => string;
 
 const toPascalCase = (name: string): string => name.replace(/^./, (first) => first.toUpperCase());
@@ -42,7 +45,7 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
     };
   },
   withPresenceByte: ({ value }) => compileType(value),
-  array: (schema) => compileType(wrapInObject(schema)),
+  array: (schema) => compileType(wrapInStruct(schema)),
   struct: (schema) => declareMessage(schema, (scope) => formatFields(schema, scope)),
   variants: (schema) =>
     declareMessage(schema, (scope) => {
@@ -51,7 +54,7 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
     }),
   checked: ({ inner }) => compileType(inner),
   converted: ({ inner }) => compileType(inner),
-  nested({ inner }) {
+  recursive({ inner }) {
     return (name, scope) => compileType(inner())(name, scope);
   },
   prefixed: ({ inner }) => compileType(inner),
@@ -59,12 +62,15 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
 });
 
 function formatFields(schema: SchemaNodeOfKind<'struct'>, scope: Scope): readonly string[] {
-  return listProperties(schema).properties.map(({ name, number, value, list, defaultValue, isRequired }) => {
-    const suffix = ` ${toSnakeCase(name)} = ${number};`;
-    if (list !== undefined) return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${suffix}`;
-    const label = defaultValue === undefined && !isRequired ? 'optional ' : '';
-    return `${label}${compileType(value)(name, scope)}${suffix}`;
-  });
+  return describeFields(schema).descriptors.map(
+    ({ name, number, valueSchema, repeatedSchema, defaultValue, isRequired }) => {
+      const suffix = ` ${toSnakeCase(name)} = ${number};`;
+      if (repeatedSchema !== undefined)
+        return `repeated ${compileType(repeatedSchema.item)(name.replace(/s$/, ''), scope)}${suffix}`;
+      const label = defaultValue === undefined && !isRequired ? 'optional ' : '';
+      return `${label}${compileType(valueSchema)(name, scope)}${suffix}`;
+    },
+  );
 }
 
 /** A named message is declared at the top level. An anonymous one is declared inside the message that uses it. */

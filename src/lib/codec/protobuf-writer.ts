@@ -34,7 +34,7 @@ export class ProtobufWriter {
     }
     let byteCount = 1;
     for (let limit = 0x80; value >= limit; limit *= 0x80) byteCount += 1;
-    this.#writeGroups(value, byteCount, 0);
+    this.#writeVarintBytes(value, byteCount, 0);
   }
 
   /** Writes a 64-bit integer as two's complement, so a negative value takes ten bytes. */
@@ -44,7 +44,7 @@ export class ProtobufWriter {
     if (bits <= Number.MAX_SAFE_INTEGER) return this.natural(Number(bits));
     // The value is split into two numbers, because bigint arithmetic is slow.
     this.natural(Number(bits >> 49n));
-    this.#writeGroups(Number(BigInt.asUintN(49, bits)), 7, 0x80);
+    this.#writeVarintBytes(Number(BigInt.asUintN(49, bits)), 7, 0x80);
   }
 
   float(value: number): void {
@@ -73,10 +73,10 @@ export class ProtobufWriter {
   }
 
   /**
-   * Writes the lowest `count` groups of seven bits.
-   * @param continuationBit 0x80 if more groups follow, and otherwise 0
+   * Writes the lowest `7 * count` bits of `value` as `count` bytes of a varint.
+   * @param continuationBit 0x80 if the varint continues after these bytes, and otherwise 0
    */
-  #writeGroups(value: number, count: number, continuationBit: 0 | 0x80): void {
+  #writeVarintBytes(value: number, count: number, continuationBit: 0 | 0x80): void {
     let offset = this.#reserve(count);
     const bytes = this.#bytes;
     let rest = value;

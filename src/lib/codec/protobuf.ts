@@ -1,6 +1,6 @@
 /**
- * Compiles schemas (schema.ts) to Protobuf encoders and decoders. Default values are omitted. Unknown fields are
- * skipped, so that newer versions can add fields. A union is a message with one field.
+ * Compiles schemas (schema.ts) to Protobuf encoders and decoders. Default values are omitted. Unknown fields are skipped, so that
+ * newer versions can add fields. A union is encoded as a message with a `oneof`.
  */
 import { defined } from '../assert.ts';
 import { BinaryReader } from './reader-writer.ts';
@@ -9,12 +9,12 @@ import {
   type SchemaNode,
   type SchemaNodeOfKind,
   createCheckedEncoding,
-  createNestedEncoding,
+  createRecursiveEncoding,
   createCompiler,
   createConvertingEncoding,
 } from './schema-node.ts';
-import { type Schema, type Sparse, array, struct } from './schema.ts';
-import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
+import { type Schema, type DeepPartial, array, struct } from './schema.ts';
+import { wrapInStruct, isOmitted, describeFields, convertInteger } from './defaults.ts';
 import { ProtobufWriter } from './protobuf-writer.ts';
 
 /** The wire type is the lowest three bits of a tag. The other bits are the field number. */
@@ -46,7 +46,7 @@ const flag: Encoding = {
 const latin1: Encoding = {
   wireType: DELIMITED,
   write: (writer, value: string) => writer.latin1(value),
-  read: (reader, length) => reader.characters(length),
+  read: (reader, length) => reader.latin1WithoutLength(length),
 };
 
 const compile: (schema: SchemaNode) => Encoding = createCompiler({
@@ -86,7 +86,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
       writer.integer(typeof value === 'number' ? value : schema.names.indexOf(value)),
   }),
   withPresenceByte: ({ value }) => compile(value),
-  array: (schema) => compile(wrapInObject(schema)),
+  array: (schema) => compile(wrapInStruct(schema)),
   struct: createStructEncoding,
   variants: createUnionEncoding,
   checked: (schema) => ({
@@ -97,7 +97,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
     wireType: compile(schema.inner).wireType,
     ...createConvertingEncoding(schema, compile(schema.inner)),
   }),
-  nested: (schema) => ({ wireType: DELIMITED, ...createNestedEncoding(schema, compile) }),
+  recursive: (schema) => ({ wireType: DELIMITED, ...createRecursiveEncoding(schema, compile) }),
   prefixed: ({ inner }) => compile(inner),
   custom: ({ inner }) => compile(inner),
 });
@@ -126,7 +126,8 @@ function readItems(reader: BinaryReader, tag: number, encoding: Encoding, max: n
   if (!isPacked) items.push(readField(reader, tag, encoding));
   while (reader.offset < end && items.length <= max) items.push(encoding.read(reader, 0));
   if (items.length > max) throw reader.createError(`more than ${max} items`);
-  if (isPacked && reader.offset !== end) throw reader.createError('a number is longer than its field');
+  if (isPacked && reader.offset !== end)
+    throw reader.createError('the last item extends beyond the end of its packed field');
 }
 
 function skipField(reader: BinaryReader, tag: number): void {
@@ -145,10 +146,10 @@ function readUint32(reader: BinaryReader): number {
 }
 
 function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
-  const { properties, emptyValue } = listProperties(schema);
-  const compiledFields = properties.map((property) => ({
+  const { descriptors, emptyValue } = describeFields(schema);
+  const compiledFields = descriptors.map((property) => ({
     ...property,
-    encoding: compile(property.list?.item ?? property.value),
+    encoding: compile(property.repeatedSchema?.item ?? property.valueSchema),
   }));
   const reversedFields = compiledFields.toReversed();
   const requiredFields = compiledFields.filter(({ isRequired }) => isRequired);
@@ -161,7 +162,8 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
         const fieldValue = value[property.name];
         if (isOmitted(property, fieldValue)) continue;
         const { number, encoding } = property;
-        if (!Array.isArray(fieldValue) || property.list === undefined) writeField(writer, number, encoding, fieldValue);
+        if (!Array.isArray(fieldValue) || property.repeatedSchema === undefined)
+          writeField(writer, number, encoding, fieldValue);
         else for (let i = fieldValue.length - 1; i >= 0; i--) writeField(writer, number, encoding, fieldValue[i]);
       }
     },
@@ -172,12 +174,13 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
         const tag = readUint32(reader);
         const property = byNumber[tag >>> 3];
         if (property === undefined) skipField(reader, tag);
-        else if (property.list === undefined) value[property.name] = readField(reader, tag, property.encoding);
+        else if (property.repeatedSchema === undefined)
+          value[property.name] = readField(reader, tag, property.encoding);
         else {
-          const { name, encoding, list, defaultValue } = property;
+          const { name, encoding, repeatedSchema, defaultValue } = property;
           const existingItems = value[name];
           const items: unknown[] = Array.isArray(existingItems) && existingItems !== defaultValue ? existingItems : [];
-          readItems(reader, tag, encoding, list.max, items);
+          readItems(reader, tag, encoding, repeatedSchema.max, items);
           value[name] = items;
         }
       }
@@ -191,27 +194,27 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
 
 /** Encodes a union as a `oneof`. If several fields are present, the last one wins, as always in Protobuf. */
 function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): Encoding {
-  const byKind: Record<string, { readonly number: number; readonly record: Encoding }> = {};
+  const byKind: Record<string, { readonly number: number; readonly encoding: Encoding }> = {};
   const byNumber: (Encoding | undefined)[] = [];
   for (const [kind, { number, value }] of Object.entries(inner)) {
-    const record = compile(value);
-    byKind[kind] = { number, record };
-    byNumber[number] = record;
+    const encoding = compile(value);
+    byKind[kind] = { number, encoding };
+    byNumber[number] = encoding;
   }
   return {
     wireType: DELIMITED,
     write(writer, value: { readonly kind: string }) {
-      const { number, record } = defined(byKind[value.kind], 'variant');
-      writeField(writer, number, record, value);
+      const { number, encoding } = defined(byKind[value.kind], 'variant');
+      writeField(writer, number, encoding, value);
     },
     read(reader, length) {
       const end = reader.offset + length;
       let value: unknown;
       while (reader.offset < end) {
         const tag = readUint32(reader);
-        const record = byNumber[tag >>> 3];
-        if (record === undefined) skipField(reader, tag);
-        else value = readField(reader, tag, record);
+        const encoding = byNumber[tag >>> 3];
+        if (encoding === undefined) skipField(reader, tag);
+        else value = readField(reader, tag, encoding);
       }
       if (reader.offset !== end) throw reader.createError('a field is longer than its message');
       return value ?? reject(reader, 'a oneof has no known field set');
@@ -221,7 +224,7 @@ function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): Encoding 
 
 export interface ProtobufCodec<T> {
   /** Returns a view of the message, preceded by `headroom` free bytes. Short messages share one buffer. */
-  encode(value: Sparse<T>, headroom?: number): Uint8Array;
+  encode(value: DeepPartial<T>, headroom?: number): Uint8Array;
   /**
    * Byte strings in the result are views of `bytes`, which must not change while they are in use.
    *
@@ -252,7 +255,7 @@ export function createProtobufCodec(schema: SchemaNode): ProtobufCodec<unknown> 
 /** Encodes a list as one Protobuf message, or as several if the list is long. `decode` takes one of these messages. */
 export interface ProtobufListCodec<T> {
   /**
-   * @param bytesMax a message exceeds this size by at most one item
+   * @param bytesMax the size at which a message is full. Its last item may take it beyond this size.
    * @param headroom the number of free bytes before each message
    * @returns the messages. Short messages share one buffer
    */

@@ -1,4 +1,4 @@
-/** Encodes single fields, little-endian, and decodes them with every check that untrusted bytes need. */
+/** Writes and reads single fields of the little-endian binary encoding. The reader treats its input as untrusted. */
 import { assert, at } from '../assert.ts';
 import {
   type OwnedBytes,
@@ -27,7 +27,7 @@ export class BinaryWriter {
   #length = 0;
   /** The long byte strings. The `position` of each is the number of buffered bytes that precede it. */
   #longStrings: { readonly position: number; readonly bytes: Uint8Array }[] = [];
-  #longBytes = 0;
+  #longStringBytes = 0;
 
   byte(value: number): void {
     assert(value >= 0 && value <= 0xff, 'Not a byte');
@@ -68,7 +68,7 @@ export class BinaryWriter {
   }
 
   bigInteger(value: bigint): void {
-    assert(BigInt.asIntN(64, value) === value, 'Integer out of 64 bits');
+    assert(BigInt.asIntN(64, value) === value, 'The integer does not fit in 64 bits');
     const offset = this.#reserve(8);
     this.#view.setBigInt64(offset, value, true);
   }
@@ -84,11 +84,11 @@ export class BinaryWriter {
   /** Writes a latin-1 string, prefixed with its length. */
   latin1(value: string): void {
     this.count(value.length);
-    this.characters(value);
+    this.latin1WithoutLength(value);
   }
 
   /** Writes a latin-1 string without its length, which the reader must know. */
-  characters(value: string): void {
+  latin1WithoutLength(value: string): void {
     if (value.length > SHORT_BYTES_MAX) return this.#addLongString(fromLatin1(value));
     const offset = this.#reserve(value.length);
     writeLatin1(value, this.#bytes, offset);
@@ -104,8 +104,8 @@ export class BinaryWriter {
     const start = this.#start;
     const end = this.#length;
     this.#length = start;
-    if (this.#longBytes === 0) return this.#bytes.slice(start, end);
-    const result = new Uint8Array(end - start + this.#longBytes);
+    if (this.#longStringBytes === 0) return this.#bytes.slice(start, end);
+    const result = new Uint8Array(end - start + this.#longStringBytes);
     let copiedEnd = start;
     let offset = 0;
     for (const { position, bytes } of this.#longStrings) {
@@ -117,16 +117,16 @@ export class BinaryWriter {
     }
     result.set(this.#bytes.subarray(copiedEnd, end), offset);
     this.#longStrings = [];
-    this.#longBytes = 0;
+    this.#longStringBytes = 0;
     return result;
   }
 
   /**
-   * Like {@link finish}, but returns a view of the writer's buffer unless the result is long. An allocation would cost more than
-   * encoding a short value.
+   * Like {@link finish}, but returns a view of the writer's buffer, because allocating a new buffer would cost more than encoding
+   * a short value. A result that contains a long byte string still gets its own buffer.
    */
   finishShared(): Uint8Array {
-    if (this.#longBytes > 0) return this.finish();
+    if (this.#longStringBytes > 0) return this.finish();
     const result = this.#bytes.subarray(this.#start, this.#length);
     this.#start = this.#length;
     return result;
@@ -134,7 +134,7 @@ export class BinaryWriter {
 
   #addLongString(longString: Uint8Array): void {
     this.#longStrings.push({ position: this.#length - this.#start, bytes: longString });
-    this.#longBytes += longString.length;
+    this.#longStringBytes += longString.length;
   }
 
   /** Reserves space for more bytes, and returns the offset of that space. */
@@ -174,7 +174,10 @@ export class BinaryReader {
   #offset: number;
   #dataView: DataView | undefined;
 
-  /** `bytes` must not change, because the byte strings read from it are views. `messageName` names the message in errors. */
+  /**
+   * `bytes` must not change, because the byte strings that the reader returns are views of it. `messageName` is used in error
+   * messages.
+   */
   constructor(bytes: Uint8Array, start: number, end: number, messageName: string) {
     this.#bytes = bytes;
     this.#offset = start;
@@ -208,7 +211,7 @@ export class BinaryReader {
   count(max: number, itemBytesMin: number): number {
     const count = readUint32At(this.#bytes, this.#advance(4));
     if (count > max || count * itemBytesMin > this.#end - this.#offset)
-      throw this.createError(`${count} items are too many`);
+      throw this.createError(`too many items (${count})`);
     return count;
   }
 
@@ -231,7 +234,8 @@ export class BinaryReader {
   }
 
   /**
-   * Reads a Protobuf varint of up to 64 bits, which need not be in its shortest form. An unsafe integer is returned as a bigint.
+   * Reads a Protobuf varint of up to 64 bits, which need not be in its shortest form. A value above `Number.MAX_SAFE_INTEGER` is
+   * returned as a bigint.
    */
   varint(): number | bigint {
     const first = this.byte();
@@ -271,17 +275,17 @@ export class BinaryReader {
 
   /** Returns a view, not a copy. */
   bytes(max: number, length: number = this.count(max, 1)): Uint8Array {
-    if (length > max) throw this.createError(`${length} bytes are too many`);
+    if (length > max) throw this.createError(`too many bytes (${length})`);
     const offset = this.#advance(length);
     return this.#bytes.subarray(offset, offset + length);
   }
 
   latin1(): string {
-    return this.characters(this.count(TWO_POW_32, 1));
+    return this.latin1WithoutLength(this.count(TWO_POW_32, 1));
   }
 
   /** Reads a latin-1 string without a length prefix. By default it takes all remaining bytes. */
-  characters(length: number = this.#end - this.#offset): string {
+  latin1WithoutLength(length: number = this.#end - this.#offset): string {
     const offset = this.#advance(length);
     return readLatin1(this.#bytes, offset, offset + length);
   }
@@ -293,7 +297,7 @@ export class BinaryReader {
   }
 
   expectEnd(): void {
-    if (this.#offset < this.#end) throw this.createError('bytes after its end');
+    if (this.#offset < this.#end) throw this.createError('unexpected trailing bytes');
   }
 
   createError(problem: string): OxideError {

@@ -20,7 +20,10 @@ interface Kinds {
   readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
   readonly withPresenceByte: { readonly value: SchemaNode };
   readonly array: { readonly item: SchemaNode; readonly max: number };
-  /** `variant` is the object's `kind` if it belongs to a union. `name` is the name of its Protobuf message (see `named`). */
+  /**
+   * If the struct is a variant of a union, `variant` is the `kind` of its values. `name` is the name of its Protobuf message (see
+   * `named`).
+   */
   readonly struct: {
     readonly fields: Fields;
     readonly name?: string;
@@ -32,7 +35,7 @@ interface Kinds {
    * field is the variant.
    */
   readonly variants: {
-    readonly inner: Readonly<Record<string, Optional & { readonly number: number }>>;
+    readonly inner: Readonly<Record<string, OptionalField & { readonly number: number }>>;
     readonly name?: string;
   };
   readonly checked: {
@@ -44,7 +47,7 @@ interface Kinds {
     toInner(this: void, value: unknown): unknown;
     fromInner(this: void, innerValue: unknown): unknown;
   };
-  readonly nested: {
+  readonly recursive: {
     readonly inner: () => SchemaNode;
     readonly bytesMin: number;
     readonly depthMax: number;
@@ -60,13 +63,13 @@ export type SchemaNodeOfKind<K extends keyof Kinds> = {
 export type SchemaNode = SchemaNodeOfKind<keyof Kinds>;
 
 /** An optional property. `missingAs` says how an object represents a missing value: the property is absent, or undefined. */
-export interface Optional<L = SchemaNode, Missing = 'absent' | 'undefined'> {
+export interface OptionalField<S = SchemaNode, Missing = 'absent' | 'undefined'> {
   readonly kind: 'optional';
-  readonly value: L;
+  readonly value: S;
   readonly missingAs: Missing;
 }
 /** A property of an object. `number` is its Protobuf field number, which defaults to its position. */
-export type Field = (SchemaNode | Optional) & { readonly number?: number };
+export type Field = (SchemaNode | OptionalField) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
 /** The schema of values of type `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
@@ -79,23 +82,23 @@ export type Schema<T, AllFields = Required<T>> = SchemaNode & {
 };
 
 /** The type that a schema describes. */
-export type TypeOf<L> = [L] extends [{ readonly type?: { readonly output: infer T } }] ? T : unknown;
+export type TypeOf<S> = [S] extends [{ readonly type?: { readonly output: infer T } }] ? T : unknown;
 
 /**
- * A hand-written decoder that reads the fields of a struct in order. The generic loop takes twice as long, which matters for
- * structs that are decoded in large batches.
+ * A hand-written decoder that reads the fields of a struct in order. It is twice as fast as the generic decoder, which matters
+ * for structs that are decoded in large batches.
  *
- * @param presentBits has a bit set for each optional field with a value; the first such field has the lowest bit
+ * @param presentBits a bit mask that tells which optional fields are present. The lowest bit belongs to the first optional field.
  */
 export type StructDecoder<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, presentBits: number) => T;
 
-type Reader<L> = Pick<BinaryEncoding<TypeOf<L>>, 'read'>;
+type Reader<S> = Pick<BinaryEncoding<TypeOf<S>>, 'read'>;
 
 type Readers<F extends Fields> = {
-  readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
+  readonly [K in keyof F]: [F[K]] extends [OptionalField<infer S>] ? { readonly value: Reader<S> } : Reader<F[K]>;
 };
 
-/** Encodes values of type `T`, and decodes them with every check that untrusted bytes need. */
+/** Encodes and decodes values of type `T`. The decoder treats its input as untrusted. */
 export interface BinaryEncoding<T> {
   /** The length of the shortest possible encoding. */
   readonly bytesMin: number;
@@ -163,15 +166,15 @@ export function createConvertingEncoding(
     write: (writer, value) => write(writer, toInner(value)),
     read(reader, length) {
       const value = fromInner(read(reader, length));
-      if (value === undefined) throw reader.createError('a field has an impossible value');
+      if (value === undefined) throw reader.createError('a field has an invalid value');
       return value;
     },
   };
 }
 
 /** Creates the encoding of a recursive schema. The inner schema is compiled on first use. */
-export function createNestedEncoding(
-  { inner, depthMax }: SchemaNodeOfKind<'nested'>,
+export function createRecursiveEncoding(
+  { inner, depthMax }: SchemaNodeOfKind<'recursive'>,
   compile: (schema: SchemaNode) => Encoding,
 ): Encoding {
   return {

@@ -3,9 +3,9 @@
  * encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts. Limits are enforced
  * when a message is decoded. The sender is expected to have checked them before encoding.
  *
- * The encodings identify fields, variants and enum names by number. A field's number is its position in its struct, starting at
- * 1. A variant's number is its code, plus one in Protobuf, which has no field 0. An enum name's number is its position among the
- * names. Numbers must never change, so new items must be appended.
+ * The encodings identify fields, variants and enum values by number. Fields are numbered by their position in the struct,
+ * starting at 1, and enum values by their position in the list, starting at 0. A variant declares its number, which is called its
+ * code. Protobuf uses `code + 1`, because it has no field 0. Numbers must never change, so new items must be appended.
  */
 import { assert } from '../assert.ts';
 import { compileBinaryEncoding } from './binary.ts';
@@ -15,7 +15,7 @@ import type {
   SchemaNode,
   Field,
   Fields,
-  Optional,
+  OptionalField,
   BinaryEncoding,
   Schema,
   TypeOf,
@@ -25,23 +25,26 @@ import { OxideError } from '../errors.ts';
 
 export type { Schema, TypeOf } from './schema-node.ts';
 
-/** A `T` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
-export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
+/**
+ * A `T` in which any property may be missing, at any depth. When a missing property is decoded, it gets its default value if it
+ * has one.
+ */
+export type DeepPartial<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
   ? T
   : T extends readonly (infer Item)[]
-    ? readonly Sparse<Item>[]
-    : { readonly [K in keyof T]?: Sparse<T[K]> | undefined };
+    ? readonly DeepPartial<Item>[]
+    : { readonly [K in keyof T]?: DeepPartial<T[K]> | undefined };
 
-type FieldType<F> = [F] extends [Optional<infer L, infer Missing>]
-  ? TypeOf<L> | (Missing extends 'undefined' ? undefined : never)
+type FieldType<F> = [F] extends [OptionalField<infer S, infer Missing>]
+  ? TypeOf<S> | (Missing extends 'undefined' ? undefined : never)
   : TypeOf<F>;
-type AbsentName<F extends Fields> = {
+type OptionalKeys<F extends Fields> = {
   [K in keyof F]: F[K] extends { readonly missingAs: 'absent' } ? K : never;
 }[keyof F];
 export type RecordOf<F extends Fields> = {
-  readonly [K in Exclude<keyof F, AbsentName<F>>]: FieldType<F[K]>;
+  readonly [K in Exclude<keyof F, OptionalKeys<F>>]: FieldType<F[K]>;
 } & {
-  readonly [K in AbsentName<F>]?: FieldType<F[K]>;
+  readonly [K in OptionalKeys<F>]?: FieldType<F[K]>;
 };
 type Variants = Readonly<Record<string, readonly [code: number, fields: Fields]>>;
 type VariantOf<V extends Variants, K extends keyof V> = { readonly kind: K } & RecordOf<V[K][1]>;
@@ -62,7 +65,9 @@ export function float(min: number = -Infinity): Schema<number> {
 /** A safe integer of either sign, in eight bytes. */
 export const integer: Schema<number> = { kind: 'integer', isClamped: false, defaultValue: 0 };
 
-/** An integer from programs that may use all 64 bits. An unsafe value is clamped to the nearest safe integer. */
+/**
+ * An integer from other programs, which may use all 64 bits. A value outside the range of safe integers is clamped to that range.
+ */
 export const clampedInteger: Schema<number> = { kind: 'integer', isClamped: true, defaultValue: 0 };
 
 /** A signed 64-bit integer. */
@@ -79,16 +84,16 @@ export function bytes(max = 0xffff_ffff): Schema<Uint8Array> {
 /** A string with one character per byte. */
 export const latin1: Schema<string> = { kind: 'latin1', defaultValue: '' };
 
-/** Well-formed text. */
+/** A Unicode string without lone surrogates, encoded as UTF-8. */
 export function text(charsMax: number): Schema<string> {
   return { kind: 'text', charsMax, defaultValue: '' };
 }
 
 /** A boolean that takes one byte. */
-export const flag: Schema<boolean> = { kind: 'flag', defaultValue: false };
+export const bool: Schema<boolean> = { kind: 'flag', defaultValue: false };
 
-/** A boolean that takes one bit. All `bit` fields of a struct share one byte, which follows its other fields. */
-export const bit: Schema<boolean> = { kind: 'bit', defaultValue: false };
+/** A boolean that takes one bit. All `packedBool` fields of a struct share one byte, which follows its other fields. */
+export const packedBool: Schema<boolean> = { kind: 'bit', defaultValue: false };
 
 /** A field that has no value, and is only present or absent. Use it with {@link optional}. */
 export const presenceFlag: Schema<true> = { kind: 'presenceFlag' };
@@ -98,18 +103,18 @@ export function enumeration<const T extends string>(...names: readonly (T | unde
   return { kind: 'enumeration', names, isOpen: false, defaultValue: names[0] };
 }
 
-/** An enum that other programs may extend. An unknown name is decoded as its number. */
+/** An enum that other programs may extend. An unknown enum value is decoded as a number instead of a name. */
 export function openEnumeration<const T extends string>(...names: readonly T[]): Schema<T | number> {
   return { kind: 'enumeration', names, isOpen: true, defaultValue: names[0] };
 }
 
-/** A property that may be left out. */
-export function optional<T>(value: Schema<T>): Optional<Schema<T>, 'absent'> {
+/** An optional property (`name?: T`). If the value is missing, the decoded object lacks the key. */
+export function optional<T>(value: Schema<T>): OptionalField<Schema<T>, 'absent'> {
   return { kind: 'optional', value, missingAs: 'absent' };
 }
 
-/** A property that may be undefined. */
-export function orUndefined<T>(value: Schema<T>): Optional<Schema<T>, 'undefined'> {
+/** A property of type `T | undefined`. If the value is missing, the decoded object has the key with the value undefined. */
+export function orUndefined<T>(value: Schema<T>): OptionalField<Schema<T>, 'undefined'> {
   return { kind: 'optional', value, missingAs: 'undefined' };
 }
 
@@ -126,14 +131,14 @@ export function withPresenceByte<T>(value: Schema<T>): Schema<T | undefined> {
   return { kind: 'withPresenceByte', value };
 }
 
-/** @param max the maximum number of items. The decoder also rejects more items than the input can hold */
+/** @param max the maximum number of items. The decoder also rejects an item count that is too large for the remaining input. */
 export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[]> {
   return { kind: 'array', item, max, defaultValue: [] };
 }
 
 /**
  * An object. Its binary encoding has three parts: a byte that tells which optional properties are present, the fields in order,
- * and a byte with the values of the {@link bit} fields. Each of the two bytes is left out if there are no such fields.
+ * and a byte with the values of the {@link packedBool} fields. Each of the two bytes is left out if there are no such fields.
  */
 export function struct<F extends Fields>(fields: F, customDecoder?: StructDecoder<F, RecordOf<F>>): Schema<RecordOf<F>>;
 export function struct(fields: Fields, customDecoder?: StructDecoder<Fields, object>): SchemaNode {
@@ -141,39 +146,39 @@ export function struct(fields: Fields, customDecoder?: StructDecoder<Fields, obj
 }
 
 /** A union of structs that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the struct. */
-export function variants<V extends Variants>(
+export function taggedUnion<V extends Variants>(
   members: V,
   customDecoders?: StructDecoders<V>,
 ): Schema<{ [K in keyof V]: VariantOf<V, K> }[keyof V]>;
-export function variants(
+export function taggedUnion(
   members: Variants,
   customDecoders: Readonly<Record<string, StructDecoder<Fields, object> | undefined>> = {},
 ): SchemaNode {
-  const records = Object.entries(members).map(([kind, [code, fields]]) => {
+  const variantEntries = Object.entries(members).map(([kind, [code, fields]]) => {
     const value: SchemaNode = { kind: 'struct', fields, variant: kind, customDecoder: customDecoders[kind] };
     return [kind, { kind: 'optional', value, missingAs: 'absent', number: code + 1 }] as const;
   });
-  return { kind: 'variants', inner: Object.fromEntries(records) };
+  return { kind: 'variants', inner: Object.fromEntries(variantEntries) };
 }
 
 /** Extends a union with more variants. */
-export function extendVariants<T, V extends Variants>(
+export function extendUnion<T, V extends Variants>(
   union: Schema<T>,
   extraMembers: V,
   customDecoders?: StructDecoders<V>,
 ): Schema<T | { [K in keyof V]: VariantOf<V, K> }[keyof V]>;
-export function extendVariants(
+export function extendUnion(
   union: SchemaNode,
   extraMembers: Variants,
   customDecoders?: StructDecoders<Variants>,
 ): SchemaNode {
-  const extraUnion: SchemaNode = variants(extraMembers, customDecoders);
-  assert(union.kind === 'variants' && extraUnion.kind === 'variants', 'Only a union has variants');
+  const extraUnion: SchemaNode = taggedUnion(extraMembers, customDecoders);
+  assert(union.kind === 'variants' && extraUnion.kind === 'variants', 'Only a union can be extended');
   return { ...union, inner: { ...union.inner, ...extraUnion.inner } };
 }
 
 /** Names an object or a union in the `.proto` file. A schema that is used in several places needs a name. */
-export function named<L extends SchemaNode>(name: string, schema: L): L {
+export function named<S extends SchemaNode>(name: string, schema: S): S {
   return { ...schema, name };
 }
 
@@ -200,8 +205,8 @@ export function converted<T, U>(
  * A recursive schema, at most `depthMax` levels deep. The caller provides `bytesMin`, the length of the shortest encoding,
  * because it cannot be computed before the inner schema exists.
  */
-export function nested<T>(inner: () => Schema<T>, bytesMin: number, depthMax: number): Schema<T> {
-  return { kind: 'nested', inner, bytesMin, depthMax };
+export function recursive<T>(inner: () => Schema<T>, bytesMin: number, depthMax: number): Schema<T> {
+  return { kind: 'recursive', inner, bytesMin, depthMax };
 }
 
 /** Prefixes the binary encoding with a constant number. */
@@ -231,11 +236,11 @@ export interface Codec<T> {
 }
 
 /** A writer is not reused after it has encoded a value larger than this, so that its memory is freed. */
-const IDLE_BYTES_MAX = 262_144;
+const REUSED_WRITER_BYTES_MAX = 262_144;
 let idleWriter: BinaryWriter | undefined;
 let idleSharedWriter: BinaryWriter | undefined;
 
-/** @param messageName names the message in errors */
+/** @param messageName what error messages call the decoded value */
 export function createCodec<T>(messageName: string, schema: Schema<T>): Codec<T> {
   return createCustomCodec(messageName, compileBinaryEncoding(schema));
 }
@@ -254,7 +259,7 @@ export function createCustomCodec<T>(messageName: string, encoding: BinaryEncodi
       idleWriter = undefined; // The encoder may throw, or encode another value before it returns.
       encoding.write(writer, value);
       const encoded = writer.finish();
-      if (encoded.length <= IDLE_BYTES_MAX) idleWriter = writer;
+      if (encoded.length <= REUSED_WRITER_BYTES_MAX) idleWriter = writer;
       return encoded;
     },
     encodeShared(value) {

@@ -1,5 +1,6 @@
 /**
- * Compiles schemas (schema.ts) to converters between values and tuples, which MessagePack carries (net/msgpack.ts).
+ * Compiles schemas (schema.ts) to functions that convert values to and from plain arrays (tuples). net/msgpack.ts serializes
+ * these arrays as MessagePack.
  *
  * A struct becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An enum name
  * becomes its number. Text becomes bytes, because MessagePack decoders silently repair malformed UTF-8, which we must reject.
@@ -10,8 +11,8 @@ import { OxideError } from '../errors.ts';
 import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } from './schema-node.ts';
 
 /**
- * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive
- * schemas.
+ * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` is the current nesting depth of
+ * recursive schemas.
  */
 export interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
@@ -76,14 +77,14 @@ const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncod
     ),
   float: ({ min }) => ({
     write: (value) => value,
-    read: (tuple) => (typeof tuple === 'number' && tuple >= min ? tuple : reject(`a number from ${min} on`)),
+    read: (tuple) => (typeof tuple === 'number' && tuple >= min ? tuple : reject(`a number of at least ${min}`)),
   }),
   bytes: ({ max }) => ({ write: (value) => value, read: (tuple) => readBytes(tuple, max) }),
   text: ({ charsMax }) => ({
     write: encodeUtf8,
     read(tuple) {
       const text = decodeUtf8(readBytes(tuple, 3 * charsMax));
-      return text !== undefined && text.length <= charsMax ? text : reject('UTF-8 within its limit');
+      return text !== undefined && text.length <= charsMax ? text : reject('valid UTF-8 within the length limit');
     },
   }),
   latin1: () => LATIN1,
@@ -126,10 +127,10 @@ const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncod
     const { write, read } = compile(inner);
     return {
       write: (value) => write(toInner(value)),
-      read: (tuple, depth) => fromInner(read(tuple, depth)) ?? reject('a possible value'),
+      read: (tuple, depth) => fromInner(read(tuple, depth)) ?? reject('a valid value'),
     };
   },
-  nested: ({ inner, depthMax }) => ({
+  recursive: ({ inner, depthMax }) => ({
     write: (value) => compile(inner()).write(value),
     read: (tuple, depth) =>
       depth < depthMax ? compile(inner()).read(tuple, depth + 1) : reject(`at most ${depthMax} levels`),

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { fnv64 } from '../../lib/fnv64.ts';
 import type { JsonCodec } from '../../lib/codec/json.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import type { Operation, OperationResult, Query, QueryResult } from '../../kv/operation.ts';
 import { resolveReportedAddress, tryParseAddress, formatAddress } from '../../net/address.ts';
@@ -42,14 +42,14 @@ export interface Output<Res> extends Caller {
   whenSent(callback: () => void): void;
   /** Whether the call has ended, so that the client no longer waits. */
   readonly isEnded: boolean;
-  send(message: Sparse<Res>): void;
+  send(message: DeepPartial<Res>): void;
   /**
    * Adds the size of a part to the total length of the response. Only transports that prefix a message with its length have this
    * method. On such a transport, all parts must be measured before any is sent.
    */
-  measurePart?(part: Sparse<Res>): void;
+  measurePart?(part: DeepPartial<Res>): void;
   /** Sends a part of a unary call's response, which {@link finish} completes. A list may continue in the following parts. */
-  sendPart(part: Sparse<Res>): void;
+  sendPart(part: DeepPartial<Res>): void;
   /** Ends the call successfully. */
   finish(): void;
 }
@@ -96,7 +96,7 @@ export function unary<Req, Res>(
 }
 
 /** Sends the response of a unary call, and ends the call. */
-export function respond<Res>(output: Output<Res>, value: Sparse<Res>): void {
+export function respond<Res>(output: Output<Res>, value: DeepPartial<Res>): void {
   output.send(value);
   output.finish();
 }

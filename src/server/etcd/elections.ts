@@ -6,7 +6,7 @@ import {
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { NO_KEY, toLockServiceError } from './errors.ts';
@@ -23,7 +23,7 @@ const NO_ELECTED_LEADER = new EtcdError('unknown', 'election: no leader');
 function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], Res>(
   request: Codec<Req>,
   response: Codec<Res>,
-  buildResponse: (context: Context, entry: QueueEntry, revision: number) => Sparse<Res>,
+  buildResponse: (context: Context, entry: QueueEntry, revision: number) => DeepPartial<Res>,
 ): Method<Req, Res> {
   return {
     request,

@@ -4,7 +4,7 @@
  * page.
  */
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
 import { REJECTIONS } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
@@ -45,7 +45,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
     const revision = query.revision > 0 ? query.revision : newestRevision;
     const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
     const firstPart = { header: context.createHeader(newestRevision), count, more: keyCount < count };
-    const readParts = (onPart: (part: Sparse<Response>) => void, onDone: () => void): void => {
+    const readParts = (onPart: (part: DeepPartial<Response>) => void, onDone: () => void): void => {
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
         const limit = Math.min(keysLeft, PAGE_KEYS_MAX);

@@ -11,5 +11,5 @@ export function computeClockSpread(drift: number): number {
 
 /** Returns a random clock rate within `spread` of 1. Half of the time it is one of the two extremes. */
 export function generateClockRate(random: Random, spread: number): number {
-  return 1 + spread * (random.chance(0.5) ? random.pick([-1, 1]) : 2 * random.ratio() - 1);
+  return 1 + spread * (random.chance(0.5) ? random.pick([-1, 1]) : 2 * random.fraction() - 1);
 }

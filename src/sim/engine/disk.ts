@@ -184,7 +184,7 @@ export class CrashFileSystem implements FileSystem {
   crash(random: Random, mode: CrashMode = 'any'): CrashFileSystem {
     this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
-    const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
+    const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.fraction();
     for (const changes of this.#pendingNameChanges) if (random.chance(keepRatio)) makeNamesDurable(changes);
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {

@@ -157,7 +157,7 @@ export class Network {
     if (quality.replayChance > 0) {
       const oldFrame = link.replayFrames[random.int(0, REPLAY_FRAMES_MAX - 1)];
       if (oldFrame !== undefined && random.chance(quality.replayChance))
-        arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: oldFrame });
+        arrivals.push({ atMs: nowMs + random.fraction() * 10 * quality.jitterMs, bytes: oldFrame });
       if (random.chance(0.1)) rememberForReplay(link, bytes);
     }
     link.framesInFlight += arrivals.length;
@@ -196,7 +196,7 @@ export class Network {
 function planArrivalMs(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
   const factor = quality.tailChance > 0 && random.chance(quality.tailChance) ? quality.tailFactor : 1;
-  const baseLatencyMs = quality.latencyMsMin + random.ratio() * quality.jitterMs;
+  const baseLatencyMs = quality.latencyMsMin + random.fraction() * quality.jitterMs;
   let atMs = Math.max(nowMs + baseLatencyMs * factor, link.cloggedUntilMs);
   const mayOvertake = quality.reorderChance > 0 && random.chance(quality.reorderChance);
   if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (baseLatencyMs === 0 ? 0 : GAP_MS));

@@ -259,7 +259,7 @@ export class Scheduler {
     const node = this.node(id);
     assert(!node.isUp, `n${id} is already running`);
     node.bootId += 1;
-    node.clock.restart(this.nowMs, node.random.ratio() * 1000);
+    node.clock.restart(this.nowMs, node.random.fraction() * 1000);
     this.#observer.onNodeStarted(id, node.bootId);
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
@@ -458,7 +458,7 @@ export class Scheduler {
   }
 
   #generateClientLatencyMs(): number {
-    return this.#timing.clientMs * (0.5 + this.#random.ratio());
+    return this.#timing.clientMs * (0.5 + this.#random.fraction());
   }
 
   #scheduleTurn(node: ScheduledNode): void {
@@ -519,7 +519,7 @@ export class Scheduler {
     node.observation = result.observation;
     node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
-    node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
+    node.busyUntilMs = this.nowMs + turnMs + node.random.fraction() * turnJitterMs + result.diskMs;
     node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS, this.nowMs + TIMER_MS_MIN);
     this.#scheduleTurn(node);
     this.#observer.onTurnFinished(node.id, result);

@@ -165,7 +165,7 @@ export class DiskFaults {
         this.#limitDisk(id, { isOutOfDescriptors: true }, durationMs, `let n${id} open no file`),
       ),
       slowDisk: defineDiskFault((id, { durationMs }, random) => {
-        const syncMs = random.ratio() * random.ratio() * plan.electionMs * 4;
+        const syncMs = random.fraction() * random.fraction() * plan.electionMs * 4;
         return this.#limitDisk(id, { syncMs }, durationMs, `let each sync of n${id} take ${syncMs.toFixed(1)} ms`);
       }),
     };
@@ -216,7 +216,7 @@ export class DiskFaults {
     scheduler.setDisk(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
     supervisor.scheduleRestart(id);
-    this.#schedule.after(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replaceDisk(id, others));
+    this.#schedule.after(plan.electionMs * (2 + 4 * random.fraction()), () => this.#replaceDisk(id, others));
   }
 
   #replaceDisk(id: NodeId, others: readonly NodeId[]): void {

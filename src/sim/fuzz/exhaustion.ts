@@ -65,7 +65,7 @@ function checkExhaustion(
   for (let i = 0; i < REQUEST_COUNT; i++) {
     const isRead = random.chance(0.5);
     const { id } = random.pick(nodes);
-    scheduler.schedule(random.ratio() * exhaustionMs, () => {
+    scheduler.schedule(random.fraction() * exhaustionMs, () => {
       if (isRead) monitor.send(id, READ_REQUEST, exhaustion.keepsLeader ? 'read' : undefined);
       else monitor.send(id, createWriteRequest(createPut(KEY, `${i}`)), undefined);
     });

@@ -158,8 +158,8 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
   const nodeSettings = generateNodeSettings(profile, random, { electionMs, heartbeatMs });
   const healthyLinks: LinkQuality = {
-    latencyMsMin: 0.02 + random.ratio() * 0.2,
-    jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
+    latencyMsMin: 0.02 + random.fraction() * 0.2,
+    jitterMs: random.fraction() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS_LINK,
   };
   const commonFaults = FAULT_KINDS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
@@ -185,7 +185,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     timeoutOffsets: generateTimeoutOffsets(new Random(`${seedName}/priorities`), size + spareCount),
     clockSpread: computeClockSpread(nodeSettings.raft.leaseDrift),
     timing: {
-      turnMs: 0.02 + random.ratio() * 0.1,
+      turnMs: 0.02 + random.fraction() * 0.1,
       turnJitterMs: random.pick([0.1, 0.5, 2]),
       clientMs: random.pick([0.05, 0.5, 2]),
       runsTimersFirst: random.chance(0.5),
@@ -276,13 +276,13 @@ function generateLinkFaults(baseQuality: LinkQuality, random: Random, electionMs
   if (random.chance(0.3)) return baseQuality;
   return {
     ...baseQuality,
-    jitterMs: baseQuality.jitterMs + generateOrZero(0.4, () => (random.ratio() * electionMs) / 6),
-    tailChance: generateOrZero(0.5, () => random.ratio() * 0.02),
+    jitterMs: baseQuality.jitterMs + generateOrZero(0.4, () => (random.fraction() * electionMs) / 6),
+    tailChance: generateOrZero(0.5, () => random.fraction() * 0.02),
     tailFactor: random.int(5, 100),
-    lossChance: generateOrZero(0.4, () => random.ratio() * random.ratio() * 0.2),
-    duplicateChance: generateOrZero(0.5, () => random.ratio() * 0.3),
-    replayChance: generateOrZero(0.4, () => random.ratio() * 0.1),
-    reorderChance: generateOrZero(0.5, () => random.ratio()),
+    lossChance: generateOrZero(0.4, () => random.fraction() * random.fraction() * 0.2),
+    duplicateChance: generateOrZero(0.5, () => random.fraction() * 0.3),
+    replayChance: generateOrZero(0.4, () => random.fraction() * 0.1),
+    reorderChance: generateOrZero(0.5, () => random.fraction()),
     framesMax: random.chance(0.2) ? random.int(4, 64) : 100_000,
   };
 }
@@ -296,11 +296,11 @@ function generateFaults(options: {
   const { faultPhaseMs: phaseMs, electionMs, random, kinds } = options;
   if (kinds.length === 0) return [];
   const count = random.int(0, Math.floor(phaseMs / (electionMs * random.pick([0.5, 1, 4]))));
-  const times = Array.from({ length: count }, () => random.ratio() * phaseMs).toSorted((a, b) => a - b);
+  const times = Array.from({ length: count }, () => random.fraction() * phaseMs).toSorted((a, b) => a - b);
   return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
 }
 
 /** Generates the duration of a fault in milliseconds, from a fraction of an election timeout up to several timeouts. */
 export function generateDuration({ electionMs }: RunPlan, random: Random): number {
-  return electionMs * random.pick([0.3, 1, 3, 10]) * (0.5 + random.ratio());
+  return electionMs * random.pick([0.3, 1, 3, 10]) * (0.5 + random.fraction());
 }

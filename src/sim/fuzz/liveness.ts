@@ -105,7 +105,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
-    if (healthyIds.includes(id)) ensureRunning(run, id, random.ratio() * 20);
+    if (healthyIds.includes(id)) ensureRunning(run, id, random.fraction() * 20);
     else {
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
@@ -143,7 +143,7 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
     case 'slow':
       // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one entry at
       // a time.
-      return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.ratio() * plan.electionMs) / 5 });
+      return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.fraction() * plan.electionMs) / 5 });
     default:
       return unreachable(fault);
   }
@@ -216,7 +216,7 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: HealthyNodes, rando
       if (!isDone) return scheduler.schedule(RETRY_MS, () => write(i));
       finishedWrites += 1;
       availability.recordAck(scheduler.nowMs);
-      scheduler.schedule(random.ratio() * plan.electionMs, startNextWrite);
+      scheduler.schedule(random.fraction() * plan.electionMs, startNextWrite);
     });
   };
   for (let i = 0; i < WRITER_COUNT; i++) startNextWrite();

@@ -79,14 +79,14 @@ export class Nemesis {
    */
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
-    this.schedule.after(random.ratio() * random.ratio() * plan.electionMs, () => {
+    this.schedule.after(random.fraction() * random.fraction() * plan.electionMs, () => {
       const text = this.disks.injectors.corruptLog(id, random);
       if (text !== undefined) scheduler.annotate(text);
     });
   }
 
   #crashSoon(id: NodeId, random: Random): void {
-    this.schedule.after(random.ratio() * random.ratio() * 20, () => {
+    this.schedule.after(random.fraction() * random.fraction() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
       else this.disks.cutPower(id, 'any');
@@ -130,14 +130,14 @@ export class Nemesis {
         return `partition and heal repeatedly ${targetText} ${durationText}`;
       }),
       lossyLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
-        const lossChance = random.ratio() * 0.3;
-        const jitterMs = random.ratio() * plan.electionMs;
+        const lossChance = random.fraction() * 0.3;
+        const jitterMs = random.fraction() * plan.electionMs;
         for (const [from, to] of pairs)
           network.setQuality(from, to, {
             ...plan.faultyLinks,
             lossChance,
             jitterMs,
-            duplicateChance: random.ratio() * 0.3,
+            duplicateChance: random.fraction() * 0.3,
           });
         this.schedule.after(durationMs, () => {
           for (const [from, to] of pairs) network.setQuality(from, to, plan.faultyLinks);
@@ -167,12 +167,12 @@ export class Nemesis {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
     if (leader === 0) return undefined;
-    const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
+    const durationMs = plan.electionMs * (1.5 + 2 * random.fraction());
     const writeCount = random.int(1, ISOLATED_WRITES_MAX);
     this.#cutLinks(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writeCount; i++) {
       const request = createWriteRequest(createPut('deposed', `${scheduler.eventCount}/${i}`.padStart(10, '0')));
-      this.schedule.after((random.ratio() * plan.electionMs) / 4, () => {
+      this.schedule.after((random.fraction() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });
     }
@@ -206,10 +206,10 @@ export class Nemesis {
     if (leader !== 0 && random.chance(0.5)) scheduler.crash(leader);
     else if (leader !== 0) {
       const pairs = generatePartition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
-      this.#cutLinks(pairs, electionMs * (0.5 + 2 * random.ratio()));
+      this.#cutLinks(pairs, electionMs * (0.5 + 2 * random.fraction()));
     }
     if (count > 1)
-      this.schedule.after(electionMs * (0.5 + 2.5 * random.ratio()), () =>
+      this.schedule.after(electionMs * (0.5 + 2.5 * random.fraction()), () =>
         this.#failSuccessiveLeaders(count - 1, random),
       );
   }

@@ -28,7 +28,7 @@ export class Supervisor {
   scheduleRestart(id: NodeId): void {
     const random = this.#randomByNode.get(id);
     if (random === undefined || this.#areRestartsPaused || this.#scheduledNodes.has(id)) return;
-    const slowMs = this.#electionMs * (0.2 + 10 * random.ratio() * random.ratio());
+    const slowMs = this.#electionMs * (0.2 + 10 * random.fraction() * random.fraction());
     this.startAfter(id, random.chance(0.4) ? RESTART_MS_MIN : slowMs);
   }
 
@@ -37,7 +37,7 @@ export class Supervisor {
     const random = this.#randomByNode.get(id);
     if (random === undefined || this.#scheduledNodes.has(id)) return;
     const bootId = this.#scheduler.node(id).bootId;
-    this.#scheduler.schedule(10 + random.ratio() * 500, () => {
+    this.#scheduler.schedule(10 + random.fraction() * 500, () => {
       const node = this.#scheduler.node(id);
       if (node.isUp && node.bootId === bootId) this.#scheduler.crash(id);
     });

@@ -126,7 +126,7 @@ export class FaultInjector {
     const fault = random.pick(this.#kinds);
     const ttlMs = fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
-    const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.ratio();
+    const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
     if (fault !== 'crash' || supervised.restarts)
       this.#inject(supervised, fault, durationMs, `${name}${bootId}.${faultNumber}`);
   }
@@ -149,7 +149,7 @@ export class FaultInjector {
   #planNext(supervised: SupervisedProcess, faultNumber: number): PlannedFault {
     const { name, bootId, process } = supervised;
     const random = this.#createRandom(`${name}${bootId}.${faultNumber}`);
-    const atStep = process.stepCount + Math.floor(STEPS_MAX ** random.ratio());
+    const atStep = process.stepCount + Math.floor(STEPS_MAX ** random.fraction());
     const plannedFault = { bootId, faultNumber, atStep, random };
     this.#plannedFaults.set(supervised, plannedFault);
     return plannedFault;
@@ -159,12 +159,12 @@ export class FaultInjector {
   #injectNodeFaults(random: Random): void {
     const gapMs = NODE_FAULT_GAP_MS * random.pick([0.25, 1, 1, 4]);
     const scheduleNextFault = (faultNumber: number, minDelayMs: number): void =>
-      this.#store.setAlarm(minDelayMs - Math.log(1 - random.ratio()) * gapMs, () => {
+      this.#store.setAlarm(minDelayMs - Math.log(1 - random.fraction()) * gapMs, () => {
         if (this.#hasEnded) return;
         const faultRandom = this.#createRandom(`node.${faultNumber}`);
         const nodes = this.#store.clusters.flatMap((cluster) => cluster.nodes);
         const leader = faultRandom.chance(0.5) ? nodes.find(({ isLeader }) => isLeader) : undefined;
-        const durationMs = 100 + faultRandom.ratio() * NODE_FAULT_MS_MAX;
+        const durationMs = 100 + faultRandom.fraction() * NODE_FAULT_MS_MAX;
         this.#inject(
           leader ?? faultRandom.pick(nodes),
           faultRandom.pick(this.#kinds),

@@ -164,7 +164,7 @@ function replaceEverything(realm: object): void {
   for (const owner of [globalThis, realm]) {
     const getGlobal = (name: string): unknown => Reflect.get(owner, name);
     replaceAll(getGlobal('AbortSignal'), { timeout: abortAfter });
-    replaceAll(getGlobal('Math'), { random: (env) => env.random.ratio() });
+    replaceAll(getGlobal('Math'), { random: (env) => env.random.fraction() });
     replaceAll(getGlobal('performance'), PERFORMANCE_FAKES);
     replaceAll(getGlobal('crypto'), RANDOM_FAKES);
     replaceAll(getGlobal('console'), CONSOLE_FAKES);

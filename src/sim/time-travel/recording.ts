@@ -7,7 +7,7 @@ import {
   type Codec,
   type Schema,
   createCodec,
-  flag,
+  bool,
   float,
   array,
   presenceFlag,
@@ -16,7 +16,7 @@ import {
   optional,
   struct,
   text,
-  variants,
+  taggedUnion,
   converted,
 } from '../../lib/codec/schema.ts';
 import { request } from '../../net/client-messages.ts';
@@ -63,11 +63,11 @@ export const START_POSITION: Position = { step: 0, atMs: 0, actionCount: 0, hash
 const node = natural(1, NODES_MAX);
 const nodes = array(node, NODES_MAX);
 const faults: Schema<LinkFaults> = struct({
-  blocked: optional(flag),
+  blocked: optional(bool),
   loss: optional(float(0)),
   delayMs: optional(float(0)),
 });
-const anyAction: Schema<VirtualAction> = variants({
+const anyAction: Schema<VirtualAction> = taggedUnion({
   add: [1, { node }],
   remove: [2, { node }],
   start: [3, { node, bootMs: natural(0, BOOT_MS_MAX) }],
@@ -90,7 +90,7 @@ const anyAction: Schema<VirtualAction> = variants({
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
   clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: truncatedText }],
-  request: [17, { node, id: natural(1), forward: flag, repeat: optional(presenceFlag), request }],
+  request: [17, { node, id: natural(1), forward: bool, repeat: optional(presenceFlag), request }],
   cutPower: [18, { node }],
   timeout: [19, { node }],
 });

@@ -34,9 +34,9 @@ const KEY_SCHEMA: Schema<string> = custom(latin1, {
   bytesMin: 1,
   write(writer, value) {
     writer.natural(value.length);
-    writer.characters(value);
+    writer.latin1WithoutLength(value);
   },
-  read: (reader) => reader.characters(reader.natural(0, Number.MAX_SAFE_INTEGER)),
+  read: (reader) => reader.latin1WithoutLength(reader.natural(0, Number.MAX_SAFE_INTEGER)),
 });
 export const PROPERTIES_CODEC: Codec<TableProperties> = createCodec(
   'properties',

@@ -6,12 +6,12 @@ import {
   type Schema,
   bigInteger,
   bigNatural,
-  bit,
+  packedBool,
   bytes,
   checked,
   createCodec,
   custom,
-  flag,
+  bool,
   float,
   integer,
   latin1,
@@ -19,7 +19,7 @@ import {
   presenceFlag,
   natural,
   clampedInteger,
-  nested,
+  recursive,
   struct,
   enumeration,
   optional,
@@ -27,7 +27,7 @@ import {
   withPresenceByte,
   prefixed,
   text,
-  variants,
+  taggedUnion,
   converted,
 } from '../../../src/lib/codec/schema.ts';
 import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
@@ -58,12 +58,12 @@ describe('struct()', () => {
   const codec = createCodec(
     'thing',
     struct({
-      shown: bit,
+      shown: packedBool,
       left: optional(natural()),
       number: natural(),
       maybe: orUndefined(text(10)),
       marked: optional(presenceFlag),
-      hidden: bit,
+      hidden: packedBool,
     }),
   );
 
@@ -134,8 +134,8 @@ describe('createCodec()', () => {
 
 describe('nested()', () => {
   type Tree = { readonly kind: 'leaf' } | { readonly kind: 'node'; readonly children: readonly Tree[] };
-  const children = array(nested((): Schema<Tree> => tree, 1, 3));
-  const tree: Schema<Tree> = variants({ leaf: [1, {}], node: [2, { children }] });
+  const children = array(recursive((): Schema<Tree> => tree, 1, 3));
+  const tree: Schema<Tree> = taggedUnion({ leaf: [1, {}], node: [2, { children }] });
   const codec = createCodec('tree', tree);
   const buildTree = (depth: number): Tree =>
     depth === 0 ? { kind: 'leaf' } : { kind: 'node', children: [buildTree(depth - 1), { kind: 'leaf' }] };
@@ -151,9 +151,9 @@ describe('nested()', () => {
 
 describe('the binary, Protobuf and JSON codecs', () => {
   type Tree = { readonly kind: 'leaf'; readonly mark?: true } | { readonly kind: 'node'; readonly of: readonly Tree[] };
-  const tree: Schema<Tree> = variants({
+  const tree: Schema<Tree> = taggedUnion({
     leaf: [0, { mark: optional(presenceFlag) }],
-    node: [7, { of: array(nested((): Schema<Tree> => tree, 1, 9)) }],
+    node: [7, { of: array(recursive((): Schema<Tree> => tree, 1, 9)) }],
   });
   const everything = struct({
     naturals: array(natural()),
@@ -166,11 +166,11 @@ describe('the binary, Protobuf and JSON codecs', () => {
     bytes: bytes(),
     text: text(50),
     latin1,
-    flag,
-    bits: struct({ bit }),
+    flag: bool,
+    bits: struct({ bit: packedBool }),
     name: enumeration('a', undefined, 'b'),
     possible: withPresenceByte(natural()),
-    optional: optional(array(flag)),
+    optional: optional(array(bool)),
     orUndefined: orUndefined(text(3)),
     lists: array(array(array(enumeration('x', 'y')))),
     checked: checked(natural(), (it) => (it % 2 === 0 ? undefined : 'odd')),

@@ -82,7 +82,7 @@ describe('a snapshot in transfer', () => {
     for (let seed = 0; seed < scaleIterations(90); seed++) {
       const random = new Random(`transfer ${seed}`);
       const fixture = new TransferFixture(random.int(1, 40) * 100_000).start();
-      const lossRate = random.ratio() * 0.3;
+      const lossRate = random.fraction() * 0.3;
       const delayMsMax = random.chance(0.5) ? 3 : 60;
       fixture.planDelivery = () => {
         if (random.chance(lossRate)) return LOST;

@@ -73,8 +73,8 @@ describe('NodeClock', () => {
     const random = new Random(3);
     const clock = new NodeClock();
     for (let i = 0; i < 1000; i++) {
-      clock.setRate(0.95 + random.ratio() * 0.1, i);
-      const deadlineMs = clock.read(i) + random.ratio() * 500;
+      clock.setRate(0.95 + random.fraction() * 0.1, i);
+      const deadlineMs = clock.read(i) + random.fraction() * 500;
       expect(clock.read(clock.toTrueTime(deadlineMs))).toBeCloseTo(deadlineMs, 6);
     }
     expect(clock.toTrueTime(Infinity)).toBe(Infinity);

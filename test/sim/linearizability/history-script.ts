@@ -104,10 +104,10 @@ export function generateCorrectHistory(random: Random, params: HistoryParams): r
   const freeAtByProcess = Array.from({ length: params.processes }, () => 0);
   for (let i = 0; i < params.operations; i++) {
     const process = random.int(0, params.processes - 1);
-    const start = Math.max(at(freeAtByProcess, process), lastEffectTime - random.int(0, 20)) + random.ratio();
-    const effectTime = Math.max(lastEffectTime, start) + random.ratio();
+    const start = Math.max(at(freeAtByProcess, process), lastEffectTime - random.int(0, 20)) + random.fraction();
+    const effectTime = Math.max(lastEffectTime, start) + random.fraction();
     lastEffectTime = effectTime;
-    const end = effectTime + random.int(0, 20) + random.ratio();
+    const end = effectTime + random.int(0, 20) + random.fraction();
     freeAtByProcess[process] = end;
     const kinds = Array.from({ length: random.chance(params.ratios.txn) ? random.int(2, 3) : 1 }, () =>
       pickKind(random, params),
@@ -119,7 +119,7 @@ export function generateCorrectHistory(random: Random, params: HistoryParams): r
     draft.outcome === 'unknown' && random.chance(0.5)
       ? {
           ...draft,
-          effectTime: random.chance(0.3) ? Infinity : draft.effectTime + random.int(0, 60) + random.ratio(),
+          effectTime: random.chance(0.3) ? Infinity : draft.effectTime + random.int(0, 60) + random.fraction(),
         }
       : draft,
   );
@@ -151,13 +151,13 @@ interface DraftOperation {
 
 function pickOutcome(random: Random, { ratios }: HistoryParams, steps: readonly Step[]): Outcome {
   if (steps.every(({ kind }) => kind === 'get')) return 'ok';
-  const roll = random.ratio();
+  const roll = random.fraction();
   if (roll < ratios.unknown) return 'unknown';
   return roll < ratios.unknown + ratios.fail ? 'fail' : 'ok';
 }
 
 function pickKind(random: Random, { ratios }: HistoryParams): Step['kind'] {
-  const roll = random.ratio();
+  const roll = random.fraction();
   if (roll < ratios.set) return 'set';
   if (roll < ratios.set + ratios.delete) return 'delete';
   return roll < ratios.set + ratios.delete + ratios.cas ? 'cas' : 'get';

@@ -41,7 +41,7 @@ test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, wi
     for (const [i, id] of timeoutOrder.slice(0, 3).entries()) {
       scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
       expect([scheduler.leader, scheduler.node(id).observation?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
-      scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
+      scheduler.run(scheduler.nowMs + 30 + 50 * random.fraction());
       scheduler.crash(id);
     }
   }

@@ -289,7 +289,7 @@ function simulateCompaction(
   const dropsAllObsolete = plan.isDeepest && revisionMax <= horizon;
   const meta = createTableMeta(allocateFileNumber(), {
     ...keys,
-    bytes: Math.max(1, Math.floor(metas.reduce((sum, { bytes }) => sum + bytes, 0) * random.ratio())),
+    bytes: Math.max(1, Math.floor(metas.reduce((sum, { bytes }) => sum + bytes, 0) * random.fraction())),
     revisionMin: Math.min(...metas.map(({ revisionMin }) => revisionMin)),
     revisionMax,
     versions,

@@ -37,13 +37,15 @@ export class Clients implements Watcher {
     const random = this.#newLeaderRandom;
     if (!random.chance(this.#cluster.plan.newLeaderRequestChance)) return false;
     const kind = random.chance(0.6) ? 'read' : 'propose';
-    this.#cluster.time.schedule(random.ratio() * random.ratio() * 5, () => this.#sendRequests(node, kind, 1, random));
+    this.#cluster.time.schedule(random.fraction() * random.fraction() * 5, () =>
+      this.#sendRequests(node, kind, 1, random),
+    );
     return false;
   }
 
   #requestLater(random: Random): void {
     const { time, plan } = this.#cluster;
-    time.schedule(plan.thinkMs * 2 * random.ratio(), () => {
+    time.schedule(plan.thinkMs * 2 * random.fraction(), () => {
       if (!this.#isSending) return;
       const kind = random.chance(plan.readShare) ? 'read' : 'propose';
       this.#sendRequests(this.#chooseNode(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);

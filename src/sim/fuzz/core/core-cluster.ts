@@ -299,7 +299,7 @@ export class CoreCluster {
     const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasDiskFailed;
     if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
     node.isSyncing = true;
-    const delayMs = syncSpeed.minMs + syncSpeed.spanMs * this.#random.ratio();
+    const delayMs = syncSpeed.minMs + syncSpeed.spanMs * this.#random.fraction();
     const { submittedSeq } = disk;
     this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
@@ -339,7 +339,7 @@ export class CoreCluster {
       node.inbox.push(input);
       if (node.isTurnScheduled || node.isPaused) return;
       node.isTurnScheduled = true;
-      this.#scheduleUnlessCrashed(node, this.plan.turnMs * this.#random.ratio(), () => {
+      this.#scheduleUnlessCrashed(node, this.plan.turnMs * this.#random.fraction(), () => {
         node.isTurnScheduled = false;
         if (!node.isPaused) this.#processInbox(node);
       });
@@ -376,7 +376,7 @@ export class CoreCluster {
     if (this.time.nowMs < node.tickAtMs) return;
     node.tickAtMs = Infinity;
     if (node.isPaused || node.isTimerFrozen) return;
-    node.timerDelayFraction = this.#random.ratio();
+    node.timerDelayFraction = this.#random.fraction();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
     // The conversion between clocks has rounding errors.
@@ -519,7 +519,8 @@ export class CoreCluster {
     const isLate = this.lateReportChance > 0 && this.#random.chance(this.lateReportChance);
     for (const report of reports)
       if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
-      else if (!node.isSyncing) this.enqueueInput(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
+      else if (!node.isSyncing)
+        this.enqueueInput(node, report, 1 + this.#random.fraction() * this.plan.raft.electionMs);
   }
 
   /**

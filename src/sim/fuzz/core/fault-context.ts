@@ -27,7 +27,7 @@ export class FaultContext {
 
   /** Returns a random duration in milliseconds of up to `units` election timeouts. Short durations are more likely. */
   pickDurationMs(units: number): number {
-    const r = this.random.ratio();
+    const r = this.random.fraction();
     return this.unitMs * units * r * r;
   }
 

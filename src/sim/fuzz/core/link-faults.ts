@@ -45,29 +45,29 @@ type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low co
 
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
   'lossy links': ({ cluster, random }) => {
-    const chance = random.ratio() * random.pick([0.02, 0.1, 0.3]);
+    const chance = random.fraction() * random.pick([0.02, 0.1, 0.3]);
     for (const link of cluster.network.links) link.loss += chance;
     return `every link loses ${(chance * 100).toFixed(1)} %`;
   },
   'duplicating links': ({ cluster, random }) => {
-    const chance = random.ratio() * random.pick([0.05, 0.3, 0.8]);
+    const chance = random.fraction() * random.pick([0.05, 0.3, 0.8]);
     for (const link of cluster.network.links) link.duplication += chance;
     return `every link duplicates ${(chance * 100).toFixed(1)} %`;
   },
   'slow links': (fault) => {
     const spanMs = fault.pickDurationMs(0.7);
-    for (const link of fault.cluster.network.links) link.spanMs += spanMs * fault.random.ratio();
+    for (const link of fault.cluster.network.links) link.spanMs += spanMs * fault.random.fraction();
     return `links are slower by up to ${Math.round(spanMs)} ms`;
   },
   'low conflict hints': ({ cluster, random }) => {
-    cluster.network.lowerHintChance = random.ratio();
+    cluster.network.lowerHintChance = random.fraction();
     return `${Math.round(cluster.network.lowerHintChance * 100)} % of rejects hint further back`;
   },
   'lower conflict hints': (fault) => {
     const { network } = fault.cluster;
     const previousChance = network.lowerHintChance;
     const durationMs = fault.pickDurationMs(10);
-    network.lowerHintChance = 0.3 + 0.7 * fault.random.ratio();
+    network.lowerHintChance = 0.3 + 0.7 * fault.random.fraction();
     fault.after(durationMs, () => {
       network.lowerHintChance = previousChance;
     });
@@ -85,7 +85,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     );
     const links = pairs.map(([from, to]) => cluster.network.link(from, to));
     const durationMs = fault.pickDurationMs(12);
-    const flapMs = fault.unitMs * (0.1 + random.ratio());
+    const flapMs = fault.unitMs * (0.1 + random.fraction());
     const isFlapping = random.chance(0.2);
     if (isFlapping) flap(fault, links, flapMs, Math.ceil(durationMs / flapMs));
     else fault.changeLinks(links, durationMs, (link, delta) => link.cut(delta));
@@ -99,8 +99,8 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     });
     return `${description} on ${linksText} for ${durationMs} ms`;
   },
-  lose: (fault) => degradeLinks(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
-  duplicate: (fault) => degradeLinks(fault, 'duplication', () => fault.random.ratio()),
+  lose: (fault) => degradeLinks(fault, 'loss', () => fault.random.fraction() * fault.random.pick([0.2, 0.5, 0.9])),
+  duplicate: (fault) => degradeLinks(fault, 'duplication', () => fault.random.fraction()),
   delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, linksText } = fault.pickLinks();
@@ -156,6 +156,6 @@ function degradeLinks(
 /** Cuts and restores the links `count` times, once per interval. */
 function flap(fault: FaultContext, links: readonly CoreLink[], intervalMs: number, count: number): void {
   if (count <= 0) return;
-  fault.changeLinks(links, intervalMs * fault.random.ratio(), (link, delta) => link.cut(delta));
+  fault.changeLinks(links, intervalMs * fault.random.fraction(), (link, delta) => link.cut(delta));
   fault.after(intervalMs, () => flap(fault, links, intervalMs, count - 1));
 }

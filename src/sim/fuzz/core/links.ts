@@ -48,7 +48,7 @@ export class CoreLink {
 
   /** Returns a random latency in milliseconds, which is usually short and sometimes long. */
   pickLatencyMs(): number {
-    const r = this.random.ratio();
+    const r = this.random.fraction();
     return this.minMs + this.spanMs * r * r * r;
   }
 
@@ -176,7 +176,7 @@ export class CoreNetwork {
     link.lastArrivalMs = Math.max(link.lastArrivalMs, arrivalMs);
     this.deliverAfter(outgoingMessage, arrivalMs - nowMs);
     if (link.duplication > 0 && link.random.chance(link.duplication))
-      this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.ratio()));
+      this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.fraction()));
   }
 
   #rememberForReplay(message: Message): void {

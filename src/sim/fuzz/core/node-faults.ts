@@ -67,7 +67,7 @@ export const NODE_FAULTS: Readonly<
     return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
   },
   'late sync reports': ({ cluster, random }) => {
-    cluster.lateReportChance = random.ratio() * 0.8;
+    cluster.lateReportChance = random.fraction() * 0.8;
     return `${Math.round(cluster.lateReportChance * 100)} % of reports of a sync are kept for the next`;
   },
   'slow disk': (fault) => {
@@ -122,7 +122,7 @@ export const NODE_FAULTS: Readonly<
     const runsTimersFirst = random.chance(0.5);
     const hasRead = random.chance(0.5);
     cluster.pause(node);
-    fault.after(durationMs * (1 - random.ratio() ** 4), () => {
+    fault.after(durationMs * (1 - random.fraction() ** 4), () => {
       if (hasRead && node.isPaused) cluster.request(node, 'read', 1, 0);
     });
     fault.after(durationMs, () => cluster.resume(node, runsTimersFirst));
@@ -180,7 +180,7 @@ function crash(fault: FaultContext, node: Replica): number {
 
 function restartLater(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
-  const downMs = random.chance(0.6) ? random.ratio() * 2 * FAST_RESTART_MS : fault.pickDurationMs(8);
+  const downMs = random.chance(0.6) ? random.fraction() * 2 * FAST_RESTART_MS : fault.pickDurationMs(8);
   const { bootId } = node;
   fault.after(downMs, () => {
     if (node.raft === undefined && node.bootId === bootId) cluster.start(node);

@@ -142,13 +142,13 @@ export function generateLogPlan(seed: number): CorePlan {
   const random = new Random(`${name}/disks`);
   const faults = [...plan.faults];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
-  for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.ratio())
+  for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.fraction())
     faults.push({ number: faults.length + 1, atMs, kind: random.pick(REAL_LOG_FAULTS) });
   return {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),
     snapshotEntries: random.pick([Infinity, 1, 3, 10, 40]),
-    turnMs: random.chance(0.3) ? plan.turnMs : random.ratio() * random.pick([5, 50]),
+    turnMs: random.chance(0.3) ? plan.turnMs : random.fraction() * random.pick([5, 50]),
     faults,
   };
 }
@@ -172,8 +172,8 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
   const isFast = random.chance(0.4);
-  const linkMinMs = isFast ? 0.1 + random.ratio() : random.ratio() * 5;
-  const linkSpanMs = isFast ? random.ratio() * 2 : random.ratio() * random.pick([5, 20, raft.electionMs / 2]);
+  const linkMinMs = isFast ? 0.1 + random.fraction() : random.fraction() * 5;
+  const linkSpanMs = isFast ? random.fraction() * 2 : random.fraction() * random.pick([5, 20, raft.electionMs / 2]);
   return {
     seed,
     name,
@@ -184,19 +184,19 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
     clockSpread: computeClockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     trailingEntries: random.pick([0, 0, 2, 20]),
-    turnMs: random.chance(0.7) ? 0 : random.ratio() * random.pick([2, 10]),
+    turnMs: random.chance(0.7) ? 0 : random.fraction() * random.pick([2, 10]),
     isOrdered,
     linkMinMs,
     linkSpanMs,
     sync: generateSyncSpeed(random, raft.electionMs),
-    transferMs: random.ratio() * random.pick([10, 100, raft.electionMs * 4]),
-    transferFailureChance: random.chance(0.5) ? 0 : random.ratio() * 0.5,
+    transferMs: random.fraction() * random.pick([10, 100, raft.electionMs * 4]),
+    transferFailureChance: random.chance(0.5) ? 0 : random.fraction() * 0.5,
     clientCount: random.int(1, 5),
     thinkMs: random.pick([100, 300, 300, 700, 700, 1800]),
     readShare: random.pick([0.1, 0.3, 0.3, 0.6]),
     payloadBytesMax: random.pick([4, 20, 20, 300]),
-    newLeaderRequestChance: random.chance(0.5) ? 0 : random.ratio(),
-    staleLeaderChance: random.ratio(),
+    newLeaderRequestChance: random.chance(0.5) ? 0 : random.fraction(),
+    staleLeaderChance: random.fraction(),
     faultPhaseMs: hasChurn ? CHURN_RUN_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
     faults: hasChurn
       ? generateChurn(churnRandom, raft.electionMs)
@@ -208,7 +208,7 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
   // Runs with many nodes and short heartbeat intervals are slow, and find no more bugs.
   const electionMsMin = 14 * nodeCount;
   const electionMs = Math.max(electionMsMin, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
-  const heartbeatsPerTimeout = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.ratio() * 4;
+  const heartbeatsPerTimeout = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.fraction() * 4;
   const hasSmallWindow = random.chance(0.6);
   const leaseReads = random.chance(0.4);
   const appendBytesMax = hasSmallWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
@@ -222,14 +222,14 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
     uncommittedBytesMax: random.chance(0.2) ? random.pick([1, 100, 500]) : 67_108_864,
     leaseReads,
     leaseDrift: random.pick([0.1, 0.1, 0.3, 0.5]),
-    quiesceAfterMs: leaseReads || random.chance(0.8) ? 0 : electionMs * (0.2 + 3 * random.ratio()),
+    quiesceAfterMs: leaseReads || random.chance(0.8) ? 0 : electionMs * (0.2 + 3 * random.fraction()),
     storageStallMs: electionMs * random.pick([0.3, 2, 2, 2, 100]),
   };
 }
 
 function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
   if (random.chance(0.35)) return { minMs: 0, spanMs: 0 };
-  return { minMs: random.ratio() * 2, spanMs: random.ratio() * random.pick([1, 5, 20, electionMs / 4]) };
+  return { minMs: random.fraction() * 2, spanMs: random.fraction() * random.pick([1, 5, 20, electionMs / 4]) };
 }
 
 /** Generates the kinds of faults that occur, their probabilities and their times. */
@@ -247,21 +247,21 @@ function generateFaults(
   const weights = TRANSIENT_FAULTS.map((kind) =>
     random.chance(kind === 'scenario' ? 0.25 : 0.5) || (kind === 'members' && !canChangeMembers)
       ? 0
-      : (kind === 'scenario' ? 3 : 1) * (0.1 + random.ratio()),
+      : (kind === 'scenario' ? 3 : 1) * (0.1 + random.fraction()),
   );
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   const gapMs = electionMs * random.pick([0.7, 1.5, 3, 6]);
   if (total === 0) return faults;
-  let atMs = electionMs * (1 + 3 * random.ratio());
+  let atMs = electionMs * (1 + 3 * random.fraction());
   while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
-    let remainingWeight = random.ratio() * total;
+    let remainingWeight = random.fraction() * total;
     let i = 0;
     for (; i < weights.length - 1; i++) {
       remainingWeight -= at(weights, i);
       if (remainingWeight < 0) break;
     }
     faults.push({ number: faults.length + 1, atMs, kind: at(TRANSIENT_FAULTS, i) });
-    atMs += gapMs * 2 * random.ratio();
+    atMs += gapMs * 2 * random.fraction();
   }
   return faults;
 }
@@ -273,10 +273,10 @@ function generateScenarios(
   plannedCount: number,
 ): readonly PlannedFault<CoreFaultKind>[] {
   const faults: PlannedFault<CoreFaultKind>[] = [];
-  let atMs = electionMs * (1 + 3 * random.ratio());
+  let atMs = electionMs * (1 + 3 * random.fraction());
   while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
     faults.push({ number: plannedCount + faults.length + 1, atMs, kind: 'scenario' });
-    atMs += electionMs * SCENARIO_GAP_TIMEOUTS * (1 + random.ratio());
+    atMs += electionMs * SCENARIO_GAP_TIMEOUTS * (1 + random.fraction());
   }
   return faults;
 }
@@ -288,7 +288,7 @@ function generateChurn(random: Random, electionMs: number): readonly PlannedFaul
   while (atMs < CHURN_RUN_TIMEOUTS * electionMs) {
     const kind = random.chance(0.4) ? random.pick(CHURN_FAULTS) : 'member churn';
     faults.push({ number: faults.length + 1, atMs, kind });
-    atMs += gapMs * 3 * random.ratio() ** 2;
+    atMs += gapMs * 3 * random.fraction() ** 2;
   }
   return faults;
 }

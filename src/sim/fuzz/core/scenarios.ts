@@ -98,7 +98,7 @@ class ScenarioPlayer {
     for (let i = startIndex; i < steps.length; i++) {
       const step = at(steps, i);
       if (step.verb === 'wait') {
-        const ms = step.amount * this.#context.unitMs * (0.5 + this.#context.random.ratio());
+        const ms = step.amount * this.#context.unitMs * (0.5 + this.#context.random.fraction());
         return this.#context.after(ms, () => this.play(steps, i + 1));
       }
       defined(this.#stepHandlers[step.verb], `step ${step.verb}`)(this.#resolveNode(step.target ?? 0), step);

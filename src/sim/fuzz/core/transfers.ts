@@ -53,7 +53,7 @@ export class SnapshotTransfers {
     const { snapshot } = node.disk;
     const { position, config } = snapshot;
     const { disk } = peer;
-    const delayMs = link.pickLatencyMs() + transferMs * link.random.ratio();
+    const delayMs = link.pickLatencyMs() + transferMs * link.random.fraction();
     const isLost = link.cutCount > 0 || link.random.chance(Math.max(transferFailureChance, link.loss));
     const deliver = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
@@ -67,6 +67,6 @@ export class SnapshotTransfers {
         this.#enqueueInput(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
     });
     if (!isLost && link.random.chance(link.duplication))
-      this.#time.schedule(delayMs * (1 + 10 * link.random.ratio()), deliver);
+      this.#time.schedule(delayMs * (1 + 10 * link.random.fraction()), deliver);
   }
 }
