@@ -14,7 +14,7 @@ import { OxideError } from '../lib/errors.ts';
 import { checkArgument, checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
 import { expectNatural } from '../lib/validate.ts';
-import { LinkTable, NODES_MAX } from '../net/faults.ts';
+import { LinkFaultTable, LINK_NODE_ID_MAX } from '../net/faults.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
@@ -81,7 +81,7 @@ export class Cluster implements ClusterHandle {
   readonly #options: ClusterOptions;
   readonly #random: Random;
   /** The table of link faults, which is shared with the nodes' threads. */
-  readonly #links: LinkTable = new LinkTable();
+  readonly #links: LinkFaultTable = new LinkFaultTable();
   readonly #network: NetworkFaults = new NetworkFaults(
     (node, detail, text) => this.#logAction(node, detail, text),
     this.#links,
@@ -413,7 +413,7 @@ export class Cluster implements ClusterHandle {
   /** Starts a node with a new data directory. The node then waits to be added to the cluster. */
   async #startNode(): Promise<SupervisedNode> {
     this.#checkRunning();
-    const id = defined(this.#metadata, 'metadata of a started cluster').allocateId(NODES_MAX);
+    const id = defined(this.#metadata, 'metadata of a started cluster').allocateId(LINK_NODE_ID_MAX);
     const portNotice = await this.#clientPorts?.add(id);
     if (portNotice !== undefined) this.#addEvent(0, id, 'ports', portNotice);
     const node = this.#createNode(this.#createWorkerSettings(id, []));

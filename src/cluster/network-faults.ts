@@ -1,7 +1,7 @@
 /** Tracks the network faults that users inject: partitions, isolated nodes and link faults. */
 import { checkOptions } from '../lib/options.ts';
 import { OxideError } from '../lib/errors.ts';
-import type { LinkTable } from '../net/faults.ts';
+import type { LinkFaultTable } from '../net/faults.ts';
 import { LINK_VALIDATORS, createUnknownNodeError } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';
 
@@ -10,7 +10,7 @@ export type LogAction = (node: number, detail: ActionDetail, text: string) => vo
 
 export class NetworkFaults {
   readonly #logAction: LogAction;
-  readonly #table: LinkTable | undefined;
+  readonly #table: LinkFaultTable | undefined;
   readonly #nodeIds: Set<number> = new Set();
   /** The group of each node in a partition. The other nodes form one more group. */
   #groupByNode: ReadonlyMap<number, number> = new Map();
@@ -21,7 +21,7 @@ export class NetworkFaults {
   #baseDelayMs = 0;
 
   /** @param table the shared table, if any, from which the nodes' threads read the faults */
-  constructor(logAction: LogAction, table?: LinkTable) {
+  constructor(logAction: LogAction, table?: LinkFaultTable) {
     this.#logAction = logAction;
     this.#table = table;
   }

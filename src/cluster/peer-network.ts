@@ -7,7 +7,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../lib/random.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
 import { ChannelTransport } from '../net/channel.ts';
-import { LinkTable } from '../net/faults.ts';
+import { LinkFaultTable } from '../net/faults.ts';
 import { FaultyTransport } from '../net/faulty-transport.ts';
 import type { Envelope, Transport } from '../net/protocol.ts';
 import type { PeerReachability, SocketPeer, SocketTransport } from '../net/socket.ts';
@@ -73,7 +73,7 @@ export class PeerNetwork {
       onReceive,
       onConnected: (peer) => this.#handleConnected(peer),
       onDisconnected,
-      isAccepted: (peer) => node.isAccepted(peer),
+      isHelloAccepted: (peer) => node.isAccepted(peer),
       createDuplicateRejection: (peer, run) => node.createDuplicateRejection(peer, run),
       onUnauthenticated: (host, description) => node.recordRejectedConnection(host, description),
     });
@@ -118,7 +118,7 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
   return new FaultyTransport({
     self: id,
     inner,
-    links: new LinkTable(network.links),
+    links: new LinkFaultTable(network.links),
     random: new Random(`${seed}/links`),
     setTimer: (delayMs, run) => void setTimeout(run, delayMs),
   });

@@ -43,16 +43,16 @@ export function isWildcardHost(host: string): boolean {
 }
 
 /**
- * Resolves the address `text`, which was reported by the node that we reached at the endpoint `source`. If `text` has a wildcard
- * host, that host is replaced by the host of `source`.
+ * Makes the address that a node has reported usable for connecting. If its host is a wildcard such as `0.0.0.0`, that host is
+ * replaced by the host of `dialledEndpoint`, at which we reached the node.
  */
-export function resolveReportedAddress(source: string, text: string): string {
-  const { isEtcd, address } = splitEndpoint(source);
-  if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, text);
-  const [sourceAddress, reportedAddress] = [tryParseAddress(source), tryParseAddress(text)];
-  if (sourceAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host))
-    return text;
-  return formatAddress({ host: sourceAddress.host, port: reportedAddress.port });
+export function resolveReportedAddress(dialledEndpoint: string, reportedText: string): string {
+  const { isEtcd, address } = splitEndpoint(dialledEndpoint);
+  if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, reportedText);
+  const [dialledAddress, reportedAddress] = [tryParseAddress(dialledEndpoint), tryParseAddress(reportedText)];
+  if (dialledAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host))
+    return reportedText;
+  return formatAddress({ host: dialledAddress.host, port: reportedAddress.port });
 }
 
 const LISTEN_FAILURES: ReadonlyMap<unknown, string> = new Map([

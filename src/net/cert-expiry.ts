@@ -5,7 +5,10 @@ import { X509Certificate } from 'node:crypto';
 import type { Certificates } from './tls.ts';
 
 const DAY_MS = 86_400_000;
-/** The warning begins this long before a certificate expires, or a fifth of its validity period if that is less. */
+/**
+ * How long before its expiry a certificate causes a warning. For a short-lived certificate, the period is capped at a fifth of
+ * its lifetime.
+ */
 const WARNING_PERIOD_MS = 14 * DAY_MS;
 
 /** Returns a warning if the node's certificate has expired or will expire soon, and undefined otherwise. */

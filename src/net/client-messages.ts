@@ -7,13 +7,13 @@ import { type Schema, bytes, array, presenceFlag, natural, optional, text, tagge
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
-import { errorCode, event, leader, watch, truncatedText } from './watch-codec.ts';
+import { errorCode, watchEvent, leaderHint, watchRequest, truncatedText } from './watch-codec.ts';
 
 /** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */
 export type ClientItem =
   | { readonly kind: 'request'; readonly id: number; readonly request: Request }
   | { readonly kind: 'watch'; readonly id: number; readonly watch: WatchRequest }
-  /** The client has processed the last changes of a watch, and requests the next ones. */
+  /** The client has processed the previous batch of changes of a watch, and requests the next batch. */
   | { readonly kind: 'more'; readonly id: number }
   | { readonly kind: 'cancel'; readonly id: number };
 
@@ -22,12 +22,12 @@ export type NodeItem<R = Reply> =
   | { readonly kind: 'reply'; readonly id: number; readonly reply: R }
   | { readonly kind: 'event'; readonly id: number; readonly event: WatchEvent };
 
-const anyNatural = natural();
-const id = natural(1);
+const uint = natural();
+const positiveInt = natural(1);
 const nodeId = natural(1, LIMITS.nodeIdMax);
 /** The `host:port` of a member. */
 export const address: Schema<string> = text(LIMITS.addressCharsMax);
-const change: Schema<MemberChange> = taggedUnion({
+const memberChange: Schema<MemberChange> = taggedUnion({
   add: [1, { node: nodeId, address }],
   addLearner: [2, { node: nodeId, address }],
   promote: [3, { node: nodeId }],
@@ -40,7 +40,7 @@ export const request: Schema<Request> = taggedUnion(
     query: [3, { query, serializable: optional(presenceFlag) }],
     status: [4, {}],
     compact: [5, {}],
-    changeMembers: [6, { changes: array(change, LIMITS.memberChangesMax) }],
+    changeMembers: [6, { changes: array(memberChange, LIMITS.memberChangesMax) }],
     transferLeader: [7, { to: natural(0, LIMITS.nodeIdMax) }],
     ready: [8, {}],
   },
@@ -53,12 +53,12 @@ export const request: Schema<Request> = taggedUnion(
  */
 export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = taggedUnion(
   {
-    ok: [1, { index: anyNatural }],
-    session: [3, { id }],
-    done: [4, { index: anyNatural, result: operationResult }],
-    read: [9, { index: anyNatural, result: queryResult }],
-    leader: [5, { leader: id }],
-    error: [8, { code: errorCode, message: truncatedText, leader: optional(leader) }],
+    ok: [1, { index: uint }],
+    session: [3, { id: positiveInt }],
+    done: [4, { index: uint, result: operationResult }],
+    read: [9, { index: uint, result: queryResult }],
+    leader: [5, { leader: positiveInt }],
+    error: [8, { code: errorCode, message: truncatedText, leader: optional(leaderHint) }],
   },
   {
     done: ({ index, result }, reader) => ({
@@ -76,10 +76,10 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
 
 export const clientItem: Schema<ClientItem> = taggedUnion(
   {
-    request: [1, { id: anyNatural, request }],
-    watch: [2, { id: anyNatural, watch }],
-    more: [3, { id: anyNatural }],
-    cancel: [4, { id: anyNatural }],
+    request: [1, { id: uint, request }],
+    watch: [2, { id: uint, watch: watchRequest }],
+    more: [3, { id: uint }],
+    cancel: [4, { id: uint }],
   },
   {
     request: (fields, reader) => ({
@@ -90,5 +90,5 @@ export const clientItem: Schema<ClientItem> = taggedUnion(
   },
 );
 export const eventItem: Schema<Extract<NodeItem, { readonly kind: 'event' }>> = taggedUnion({
-  event: [1, { id: anyNatural, event }],
+  event: [1, { id: uint, event: watchEvent }],
 });

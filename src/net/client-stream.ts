@@ -1,7 +1,7 @@
 /**
- * The private protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming gRPC
- * call, `/oxide_kv.Clients/Stream`. The client sends the name of its cluster in a header, and a node of another cluster rejects the
- * call.
+ * The internal protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming
+ * gRPC call, `/oxide_kv.Clients/Stream`. The client sends the name of its cluster in a header, and a node of another cluster
+ * rejects the call.
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';
@@ -21,29 +21,29 @@ const FAILED_PRECONDITION = 9;
 /** The maximum number of items (such as requests, replies or watch events) in one gRPC message. */
 const ITEMS_MAX = 4_096;
 /** No further item is added to a message that has reached this size. */
-const FULL_MESSAGE_BYTES = 1_048_576;
+const MESSAGE_BYTES_TARGET = 1_048_576;
 /**
- * An upper bound on the size of a message from a client: a message that is just below {@link FULL_MESSAGE_BYTES}, plus one
+ * An upper bound on the size of a message from a client: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus one
  * request of the maximum size.
  */
-export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.requestBytesMax;
+export const CLIENT_MESSAGE_BYTES_MAX: number = MESSAGE_BYTES_TARGET + 2 * LIMITS.requestBytesMax;
 /**
- * An upper bound on the size of a message from a node: a message that is just below {@link FULL_MESSAGE_BYTES}, plus one result
+ * An upper bound on the size of a message from a node: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus one result
  * of the maximum size.
  */
-export const NODE_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.resultBytesMax;
+export const NODE_MESSAGE_BYTES_MAX: number = MESSAGE_BYTES_TARGET + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;
 
 /** The status of a node is sent as a JSON document, so that later versions can add fields. */
-export interface DocumentReply {
+export interface StatusDocumentReply {
   readonly kind: 'document';
   readonly document: Readonly<Record<string, unknown>>;
 }
 
 /** A reply as a client in another process receives it. */
-export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | DocumentReply;
+export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | StatusDocumentReply;
 
-const document: Schema<DocumentReply['document']> = converted(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
+const document: Schema<StatusDocumentReply['document']> = converted(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
   const parsed = parseJson(json);
   return isObject(parsed) ? parsed : undefined;
 });
@@ -75,7 +75,7 @@ export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteRe
 }
 
 function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
-  const messages = codec.encode(items, FULL_MESSAGE_BYTES, PREFIX_BYTES);
+  const messages = codec.encode(items, MESSAGE_BYTES_TARGET, PREFIX_BYTES);
   for (const message of messages) writePrefix(message, message.length - PREFIX_BYTES);
   return messages;
 }

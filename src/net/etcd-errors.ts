@@ -3,7 +3,7 @@ import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { RejectionReason } from '../kv/operation.ts';
 
 /** The gRPC status codes in use, each with its HTTP status. */
-export const CODES = {
+export const STATUS_CODES = {
   unknown: { grpc: 2, http: 500 },
   invalidArgument: { grpc: 3, http: 400 },
   deadlineExceeded: { grpc: 4, http: 504 },
@@ -20,18 +20,18 @@ export const CODES = {
 /** An error that ends a call. If etcd has the same error, the message is identical to etcd's. */
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';
-  readonly code: keyof typeof CODES;
+  readonly code: keyof typeof STATUS_CODES;
   readonly httpStatus: number;
 
-  constructor(code: keyof typeof CODES, message: string, httpStatus: number = CODES[code].http) {
+  constructor(code: keyof typeof STATUS_CODES, message: string, httpStatus: number = STATUS_CODES[code].http) {
     super(message);
     this.code = code;
     this.httpStatus = httpStatus;
   }
 }
 
-/** The etcd error for each reason why the store rejects an operation or a query. */
-export const REJECTIONS: Readonly<Record<RejectionReason, EtcdError>> = {
+/** Maps each reason for which the store can reject an operation or a query to its etcd error. */
+export const ETCD_ERROR_BY_REASON: Readonly<Record<RejectionReason, EtcdError>> = {
   valueProvided: new EtcdError('invalidArgument', 'etcdserver: value is provided'),
   leaseProvided: new EtcdError('invalidArgument', 'etcdserver: lease is provided'),
   tooManyOperations: new EtcdError('invalidArgument', 'etcdserver: too many operations in txn request'),

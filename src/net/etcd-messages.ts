@@ -6,8 +6,8 @@ import {
   type Schema,
   type RecordOf,
   type TypeOf,
-  bigInteger as id64,
-  bigNatural as uid64,
+  bigInteger as leaseId,
+  bigNatural as uint64,
   bytes,
   bool,
   latin1,
@@ -17,7 +17,7 @@ import {
   recursive,
   numbered,
   struct,
-  openEnumeration as oneOf,
+  openEnumeration as protoEnum,
   orUndefined,
   text,
 } from '../lib/codec/schema.ts';
@@ -29,13 +29,13 @@ import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
  * still be decoded, and is rejected with etcd's error.
  */
 const ITEMS_MAX = 4_096;
-const line = text(65_536);
+const stringField = text(65_536);
 const key = latin1;
 const uint32 = natural(0, 0xffff_ffff);
 const value = bytes();
 
 /** The header of every response. */
-export const Header = message({ cluster_id: uid64, member_id: uid64, revision: int64, raft_term: int64 });
+export const Header = message({ cluster_id: uint64, member_id: uint64, revision: int64, raft_term: int64 });
 const header = orUndefined(Header);
 
 export const KeyValue = message({
@@ -44,10 +44,10 @@ export const KeyValue = message({
   mod_revision: int64,
   version: int64,
   value,
-  lease: id64,
+  lease: leaseId,
 });
 export const Event = message({
-  type: oneOf('PUT', 'DELETE'),
+  type: protoEnum('PUT', 'DELETE'),
   kv: orUndefined(KeyValue),
   prev_kv: orUndefined(KeyValue),
 });
@@ -57,8 +57,8 @@ export const RangeRequest = message({
   range_end: key,
   limit: int64,
   revision: int64,
-  sort_order: oneOf('NONE', 'ASCEND', 'DESCEND'),
-  sort_target: oneOf('KEY', 'VERSION', 'CREATE', 'MOD', 'VALUE'),
+  sort_order: protoEnum('NONE', 'ASCEND', 'DESCEND'),
+  sort_target: protoEnum('KEY', 'VERSION', 'CREATE', 'MOD', 'VALUE'),
   serializable: bool,
   keys_only: bool,
   count_only: bool,
@@ -71,7 +71,7 @@ export const RangeResponse = message({ header, kvs: array(KeyValue), more: bool,
 export const PutRequest = message({
   key,
   value: latin1,
-  lease: id64,
+  lease: leaseId,
   prev_kv: bool,
   ignore_value: bool,
   ignore_lease: bool,
@@ -81,14 +81,14 @@ export const DeleteRangeRequest = message({ key, range_end: key, prev_kv: bool }
 export const DeleteRangeResponse = message({ header, deleted: int64, prev_kvs: array(KeyValue) });
 
 export const Compare = message({
-  result: oneOf('EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'),
-  target: oneOf('VERSION', 'CREATE', 'MOD', 'VALUE', 'LEASE'),
+  result: protoEnum('EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'),
+  target: protoEnum('VERSION', 'CREATE', 'MOD', 'VALUE', 'LEASE'),
   key,
   version: int64,
   create_revision: int64,
   mod_revision: int64,
   value: latin1,
-  lease: id64,
+  lease: leaseId,
   range_end: numbered(64, key),
 });
 
@@ -144,7 +144,7 @@ export const WatchCreateRequest = message({
   range_end: key,
   start_revision: int64,
   progress_notify: bool,
-  filters: array(oneOf('NOPUT', 'NODELETE'), ITEMS_MAX),
+  filters: array(protoEnum('NOPUT', 'NODELETE'), ITEMS_MAX),
   prev_kv: bool,
   watch_id: int64,
   fragment: bool,
@@ -161,21 +161,21 @@ export const WatchResponse = message({
   created: bool,
   canceled: bool,
   compact_revision: int64,
-  cancel_reason: line,
+  cancel_reason: stringField,
   fragment: bool,
   events: numbered(11, array(Event)),
 });
 
-export const LeaseGrantRequest = message({ TTL: int64, ID: id64 });
-export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error: line });
+export const LeaseGrantRequest = message({ TTL: int64, ID: leaseId });
+export const LeaseGrantResponse = message({ header, ID: leaseId, TTL: int64, error: stringField });
 /** This message is used for all requests that carry only a lease id. */
-export const LeaseRequest = message({ ID: id64 });
-export const LeaseKeepAliveResponse = message({ header, ID: id64, TTL: int64 });
-export const LeaseTimeToLiveRequest = message({ ID: id64, keys: bool });
+export const LeaseRequest = message({ ID: leaseId });
+export const LeaseKeepAliveResponse = message({ header, ID: leaseId, TTL: int64 });
+export const LeaseTimeToLiveRequest = message({ ID: leaseId, keys: bool });
 /** `TTL` is the time that the lease has left, in seconds. */
 export const LeaseTimeToLiveResponse = message({
   header,
-  ID: id64,
+  ID: leaseId,
   TTL: int64,
   grantedTTL: int64,
   keys: array(key),
@@ -183,35 +183,35 @@ export const LeaseTimeToLiveResponse = message({
 export const LeaseLeasesResponse = message({ header, leases: array(LeaseRequest) });
 
 export const Member = message({
-  ID: uid64,
-  name: line,
-  peerURLs: array(line),
-  clientURLs: array(line),
+  ID: uint64,
+  name: stringField,
+  peerURLs: array(stringField),
+  clientURLs: array(stringField),
   isLearner: bool,
 });
 export const MembersResponse = message({ header, members: array(Member) });
-export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: bool });
+export const MemberAddRequest = message({ peerURLs: array(stringField, ITEMS_MAX), isLearner: bool });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: array(Member) });
 /** This message is used for all requests that carry only a member id. */
-export const MemberRequest = message({ ID: uid64 });
-export const MemberUpdateRequest = message({ ID: uid64, peerURLs: array(line, ITEMS_MAX) });
+export const MemberRequest = message({ ID: uint64 });
+export const MemberUpdateRequest = message({ ID: uint64, peerURLs: array(stringField, ITEMS_MAX) });
 
-const alarm = oneOf('NONE', 'NOSPACE', 'CORRUPT');
+const alarm = protoEnum('NONE', 'NOSPACE', 'CORRUPT');
 export const AlarmRequest = message({
-  action: oneOf('GET', 'ACTIVATE', 'DEACTIVATE'),
-  memberID: uid64,
+  action: protoEnum('GET', 'ACTIVATE', 'DEACTIVATE'),
+  memberID: uint64,
   alarm,
 });
-export const AlarmResponse = message({ header, alarms: array(struct({ memberID: uid64, alarm })) });
+export const AlarmResponse = message({ header, alarms: array(struct({ memberID: uint64, alarm })) });
 export const StatusResponse = message({
   header,
-  version: line,
+  version: stringField,
   dbSize: int64,
-  leader: uid64,
+  leader: uint64,
   raftIndex: int64,
   raftTerm: int64,
   raftAppliedIndex: int64,
-  errors: array(line),
+  errors: array(stringField),
   dbSizeInUse: int64,
   isLearner: bool,
 });
@@ -219,16 +219,16 @@ export const StatusResponse = message({
 export const HashKVRequest = message({ revision: int64 });
 export const HashKVResponse = message({ header, hash: uint32, compact_revision: int64 });
 /** A chunk of a snapshot file. The last chunk is the SHA-256 hash of all earlier chunks. */
-export const SnapshotResponse = message({ header, remaining_bytes: uid64, blob: value });
-export const MoveLeaderRequest = message({ targetID: uid64 });
+export const SnapshotResponse = message({ header, remaining_bytes: uint64, blob: value });
+export const MoveLeaderRequest = message({ targetID: uint64 });
 
-export const LockRequest = message({ name: key, lease: id64 });
+export const LockRequest = message({ name: key, lease: leaseId });
 export const LockResponse = message({ header, key });
 export const UnlockRequest = message({ key });
 
 /** The leader of an election. `rev` is the revision at which the leader's key was created. */
-const leader = orUndefined(struct({ name: key, key, rev: int64, lease: id64 }));
-export const CampaignRequest = message({ name: key, lease: id64, value: latin1 });
+const leader = orUndefined(struct({ name: key, key, rev: int64, lease: leaseId }));
+export const CampaignRequest = message({ name: key, lease: leaseId, value: latin1 });
 export const CampaignResponse = message({ header, leader });
 /** Lets the leader of an election announce a new value. */
 export const ProclaimRequest = message({ leader, value: latin1 });
@@ -237,14 +237,14 @@ export const LeaderResponse = message({ header, kv: orUndefined(KeyValue) });
 export const ResignRequest = message({ leader });
 
 /** Asks whether a service is available. An empty name stands for the whole node. */
-export const HealthCheckRequest = message({ service: line });
+export const HealthCheckRequest = message({ service: stringField });
 export const HealthCheckResponse = message({
-  status: oneOf('UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'),
+  status: protoEnum('UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'),
 });
 
 /** Requests a token for a user. Later calls carry it in the header `token`. */
-export const AuthenticateRequest = message({ name: line, password: line });
-export const AuthenticateResponse = message({ header, token: line });
+export const AuthenticateRequest = message({ name: stringField, password: stringField });
+export const AuthenticateResponse = message({ header, token: stringField });
 
 /** `Empty` is used for all requests without fields, and `HeaderOnly` for all responses that have only a header. */
 export const Empty = message({});

@@ -1,29 +1,31 @@
 /**
- * The table of link faults, which decides whether each frame is delivered, dropped or delayed. The table is in shared memory, so
- * that cutting a link takes effect at once, even while a node is frozen.
+ * The table of injected link faults, which decides whether each frame is delivered, dropped or delayed. The table is in shared
+ * memory, so that cutting a link takes effect at once, even while the thread of a node is paused.
  */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 
 /**
- * The highest node id that a table supports. It is larger than any cluster, because the ids of removed nodes are not reused right
- * away.
+ * The highest node id that a table supports. It exceeds the size of any cluster, because the ids of removed nodes are not reused
+ * right away.
  */
-export const NODES_MAX = 64;
+export const LINK_NODE_ID_MAX = 64;
 const CELLS_PER_LINK = 3;
 const BLOCKED_OFFSET = 0;
 const LOSS_PER_MILLION_OFFSET = 1;
 const DELAY_MS_OFFSET = 2;
 const MILLION = 1_000_000;
 
-/** The faults of every directed link between nodes 1 to {@link NODES_MAX}. */
-export class LinkTable {
+/** The faults of every directed link between nodes 1 to {@link LINK_NODE_ID_MAX}. */
+export class LinkFaultTable {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
   /** @param buffer the buffer of another table, to share its state. By default the table is new and has no faults. */
-  constructor(buffer: SharedArrayBuffer = new SharedArrayBuffer(NODES_MAX * NODES_MAX * CELLS_PER_LINK * 4)) {
+  constructor(
+    buffer: SharedArrayBuffer = new SharedArrayBuffer(LINK_NODE_ID_MAX * LINK_NODE_ID_MAX * CELLS_PER_LINK * 4),
+  ) {
     this.buffer = buffer;
     this.#cells = new Int32Array(buffer);
   }
@@ -55,6 +57,6 @@ export class LinkTable {
 }
 
 function getCellIndex(from: NodeId, to: NodeId): number {
-  assert(from >= 1 && from <= NODES_MAX && to >= 1 && to <= NODES_MAX, 'Node is outside the link table');
-  return ((from - 1) * NODES_MAX + (to - 1)) * CELLS_PER_LINK;
+  assert(from >= 1 && from <= LINK_NODE_ID_MAX && to >= 1 && to <= LINK_NODE_ID_MAX, 'Node is outside the link table');
+  return ((from - 1) * LINK_NODE_ID_MAX + (to - 1)) * CELLS_PER_LINK;
 }

@@ -1,12 +1,12 @@
 /**
- * Applies the faults of a {@link LinkTable} to any transport, so that the faults have the same effect on MessagePorts and on
+ * Applies the faults of a {@link LinkFaultTable} to any transport, so that the faults have the same effect on MessagePorts and on
  * sockets. The envelopes of one `send` call form a frame, which is dropped or delayed as a whole. The underlying connection stays
  * open.
  */
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { ENVELOPES_CODEC } from './codec.ts';
-import type { LinkTable } from './faults.ts';
+import type { LinkFaultTable } from './faults.ts';
 import { type TrafficCounters, NO_TRAFFIC } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
@@ -19,7 +19,7 @@ export interface FaultyTransportOptions {
   readonly self: NodeId;
   /** The transport that carries the frames that are not lost. */
   readonly inner: Transport;
-  readonly links: LinkTable;
+  readonly links: LinkFaultTable;
   readonly random: Random;
   /** Schedules a callback on the timer of the current thread. */
   readonly setTimer: (delayMs: number, run: () => void) => void;
@@ -40,7 +40,7 @@ export class FaultyTransport implements Transport {
     const traffic = new Map(this.#options.inner.traffic);
     for (const [id, { droppedCount }] of this.#peers) {
       const counters = traffic.get(id) ?? NO_TRAFFIC;
-      traffic.set(id, { ...counters, failedCount: counters.failedCount + droppedCount });
+      traffic.set(id, { ...counters, failedSendCount: counters.failedSendCount + droppedCount });
     }
     return traffic;
   }

@@ -1,7 +1,7 @@
 /** The client side of unary gRPC calls. */
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, Http2Code } from './http2/frames.ts';
-import { CODES } from './etcd-errors.ts';
+import { STATUS_CODES } from './etcd-errors.ts';
 import { MessageSplitter, PREFIX_BYTES, parseGrpcStatus, writePrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';
 
@@ -50,7 +50,7 @@ export function callUnary(
           splitter.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
-          failure = { kind: 'failed', code: CODES.resourceExhausted.grpc, message: error.message };
+          failure = { kind: 'failed', code: STATUS_CODES.resourceExhausted.grpc, message: error.message };
           stream.reset(Http2Code.cancelled);
         }
       },
@@ -76,5 +76,5 @@ export function parseFailure(fields: readonly HeaderField[]): CallFailure | unde
   // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
   return status === '200'
     ? undefined
-    : { kind: 'failed', code: CODES.unimplemented.grpc, message: `HTTP status ${status}` };
+    : { kind: 'failed', code: STATUS_CODES.unimplemented.grpc, message: `HTTP status ${status}` };
 }

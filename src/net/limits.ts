@@ -26,8 +26,9 @@ function findExceededLimit(request: Request): string | undefined {
       if (sizeProblem !== undefined) return sizeProblem;
       const command = decodeCommand(request.command);
       if (command.kind === 'openSession') return undefined;
-      if (command.budget !== undefined) throw new CorruptionError('Only a leader sets the budget of an entry');
-      if (command.operation.kind === 'leaseClock') throw new CorruptionError('Only a leader sets the clock of leases');
+      if (command.budget !== undefined)
+        throw new CorruptionError('Only the leader may set the work budget of a log entry');
+      if (command.operation.kind === 'leaseClock') throw new CorruptionError('Only the leader may log the lease time');
       return checkOperationLimits(command.operation);
     }
     case 'changeMembers':
@@ -73,7 +74,7 @@ function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
 }
 
 function checkRangeLimits(range: KeyRange): string | undefined {
-  // A range may begin right after the longest key, so its start may be one byte longer than a key.
+  // A range that begins right after a key starts at that key plus `\0`, so its start may exceed the key limit by one byte.
   return checkSize('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 

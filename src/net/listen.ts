@@ -54,9 +54,9 @@ export interface PortReservation {
 /**
  * Reserves a port, so that no other cluster takes it, whether in this process or in another.
  *
- * Users' scripts often wait until a port accepts a connection and then expect it to serve requests, so the reservation must not
- * listen on a port whose number they know. It binds the UDP port of the same number instead. For port 0 it does listen on TCP, since
- * nobody else knows yet which port the system has chosen.
+ * The reservation does not listen on the TCP port, because users' scripts often treat an open port as a sign that the server is
+ * ready. It binds the UDP port of the same number instead. Port 0 is the exception: the reservation listens on the TCP port that
+ * the system chooses, which no script can know yet.
  *
  * @throws ListenError when the port is taken or reserved, or the system does not permit it
  */
@@ -82,8 +82,8 @@ export async function reservePort(address: Address): Promise<PortReservation> {
 }
 
 /**
- * Checks that a TCP port can be bound, without listening on it. Node.js binds without listening only for an outgoing connection,
- * so this function connects the port to itself.
+ * Checks that a TCP port can be bound, without listening on it. In Node.js, the only way to bind without listening is to make an
+ * outgoing connection, so this function connects the port to itself.
  */
 async function checkBindable(ip: string, port: number): Promise<void> {
   const socket = connect({ host: ip, port, localAddress: ip, localPort: port });

@@ -42,8 +42,11 @@ export function unpackFrame(frame: unknown): readonly Envelope[] | undefined {
   }
 }
 
-/** The size of the number that follows each type byte: the value itself, or the length of an array or a byte string. */
-const NUMBER_BYTES: Readonly<Record<number, number>> = {
+/**
+ * Maps each allowed type byte to the size of the operand that follows it. The operand is either the value itself, or the length
+ * of an array or a byte string.
+ */
+const OPERAND_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
   0xc0: 0, // nil
   0xc2: 0, // false
   0xc3: 0, // true
@@ -79,7 +82,7 @@ function isPlainMessagePack(bytes: Uint8Array): boolean {
       valuesLeft += type - 0x90;
       continue;
     }
-    const size = NUMBER_BYTES[type];
+    const size = OPERAND_BYTES_BY_TYPE[type];
     if (size === undefined) return false;
     let length = 0;
     for (const end = offset + size; offset < end; offset++) length = length * 256 + (bytes[offset] ?? 0);

@@ -10,7 +10,7 @@ import { envelope } from './codec.ts';
 import { PREFIX_BYTES, writePrefix } from './grpc-frames.ts';
 import type { Envelope } from './protocol.ts';
 
-/** `crc32` covers all bytes after it. */
+/** `crc32` is the checksum of all encoded bytes that follow that field. */
 interface Batch {
   readonly crc32: number;
   readonly envelopes: readonly Envelope[];
@@ -24,7 +24,10 @@ export const batch: Schema<Batch> = named(
 const BATCH_CODEC = createProtobufCodec(batch);
 /** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
-/** The checksum is a tag and a varint padded to five bytes, so that its space can be reserved before its value is known. */
+/**
+ * The checksum field is a one-byte tag and a varint. The varint is padded to five bytes, so that its space can be reserved before
+ * its value is known.
+ */
 const CHECKSUM_BYTES = 6;
 
 /** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */

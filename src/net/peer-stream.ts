@@ -1,7 +1,7 @@
 /**
  * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `/oxide_kv.Peers/Stream`. Each
- * side identifies itself in a handshake header, which holds its protocol number, its node id, a random id of its process, and its
- * version. `oxide-kv proto` prints the messages for programs in other languages.
+ * side identifies itself in a handshake header, which holds its protocol version, its node id, a random id of its process, and
+ * its software version. `oxide-kv proto` prints the message definitions for programs in other languages.
  */
 import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
@@ -25,7 +25,7 @@ const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 const HELLO_BYTES_MAX = 1024 * 1024;
 /** The time that the other end has to read the last messages before the socket is destroyed. */
 const LINGER_MS = 1000;
-/** A connection is closed after this many consecutive checks without input. */
+/** A connection is closed after this many consecutive calls of `checkIdleTimeout` that find no new input. */
 const IDLE_CHECKS_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Stream';
@@ -46,9 +46,9 @@ const NOOP_LISTENER: StreamListener = {
 
 /** The handshake header, with which a node identifies itself before it sends any message. */
 export interface Handshake {
-  readonly protocol: number;
+  readonly protocolVersion: number;
   readonly id: NodeId;
-  /** A random number that identifies this run of the sender's process. */
+  /** A random number that the sender chooses each time it starts. */
   readonly runId: number;
   readonly version: string;
 }
@@ -94,8 +94,8 @@ export class PeerCall {
   }
 
   /** Sends this node's handshake header. A client sends it in the request, and a server in the response. */
-  sendHandshake({ protocol, id, runId, version }: Handshake): void {
-    const handshake = { name: HANDSHAKE_HEADER, value: `${protocol} ${id} ${runId} ${version}` };
+  sendHandshake({ protocolVersion, id, runId, version }: Handshake): void {
+    const handshake = { name: HANDSHAKE_HEADER, value: `${protocolVersion} ${id} ${runId} ${version}` };
     if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_HEADERS, handshake]));
     else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#streamListener);
     this.#http2.flush();
@@ -127,7 +127,7 @@ export class PeerCall {
     if (this.#isEnded) return;
     this.#isEnded = true;
     this.#stream?.end(this.#role === 'server' ? OK_TRAILERS : undefined);
-    this.#http2.finish();
+    this.#http2.closeGracefully();
     setTimeout(() => this.socket.destroy(), LINGER_MS).unref();
   }
 
@@ -140,9 +140,9 @@ export class PeerCall {
    * Closes the connection if the other end has sent nothing for too long. Call this method at regular intervals that are long
    * enough for a healthy peer to send something.
    *
-   * After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. The timeout counts checks
-   * rather than elapsed time: after a pause of this process, the input that arrived meanwhile is still unread, and a healthy peer
-   * would look idle.
+   * After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. The timeout is measured in
+   * calls of this method rather than in elapsed time. Otherwise a healthy peer would look idle after a pause of this process,
+   * because its input would still be unread.
    */
   checkIdleTimeout(): void {
     const { bytesRead } = this.socket;
@@ -180,7 +180,7 @@ export class PeerCall {
     },
   };
 
-  /** Only the first call has an effect. Later header fields, such as the trailers of a server, contain no handshake. */
+  /** Only the first invocation has an effect. Later header fields, such as the trailers of a server, contain no handshake. */
   #handleHandshake(peer: Handshake | undefined): void {
     if (this.#hasHandshake) return;
     this.#hasHandshake = true;
@@ -214,7 +214,7 @@ function parseHandshake(fields: readonly HeaderField[]): Handshake | undefined {
   const text = fields.find(({ name }) => name === HANDSHAKE_HEADER)?.value ?? '';
   const [, protocol, id, runId, version] = /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
   if (version === undefined) return undefined;
-  return { protocol: Number(protocol), id: Number(id), runId: Number(runId), version };
+  return { protocolVersion: Number(protocol), id: Number(id), runId: Number(runId), version };
 }
 
 function isHello({ kind }: Envelope): boolean {

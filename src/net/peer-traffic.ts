@@ -5,11 +5,11 @@ import type { NodeId } from '../raft/entry.ts';
 export interface TrafficCounters {
   readonly sentBytes: number;
   readonly receivedBytes: number;
-  /** The number of sends that failed because the peer was not connected or did not read. */
-  readonly failedCount: number;
+  /** The number of sends that failed because the peer was not connected or its send queue was full. */
+  readonly failedSendCount: number;
 }
 
-export const NO_TRAFFIC: TrafficCounters = { sentBytes: 0, receivedBytes: 0, failedCount: 0 };
+export const NO_TRAFFIC: TrafficCounters = { sentBytes: 0, receivedBytes: 0, failedSendCount: 0 };
 
 export class PeerTraffic {
   readonly #peers: Map<NodeId, { -readonly [K in keyof TrafficCounters]: number }> = new Map();
@@ -23,7 +23,7 @@ export class PeerTraffic {
   recordSent(to: NodeId, bytes: number): void {
     const peer = this.#getCounters(to);
     peer.sentBytes += bytes;
-    if (bytes === 0) peer.failedCount += 1;
+    if (bytes === 0) peer.failedSendCount += 1;
   }
 
   recordReceived(from: NodeId, bytes: number): void {

@@ -33,11 +33,11 @@ function describeRejection({
 }: Extract<QueryResult, { kind: 'rejected' }>): string {
   switch (reason) {
     case 'compacted':
-      return `history before revision ${compactedRevision} was compacted meanwhile, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;
+      return `history before revision ${compactedRevision} was compacted, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;
     case 'futureRevision':
-      return `the newest revision is ${revision}, and a later one was requested: this is a different store, or it was restored since`;
+      return `the newest revision is ${revision}, and a later one was requested: this is a different store, or it has been restored from a backup`;
     case 'tooManyLeases':
-      return 'the store has reached its limit of keys with a time to live';
+      return 'the store has reached the maximum number of leases (keys with a TTL use leases too)';
     case 'rangeTooLarge':
       return `the response would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
     case 'tooManyVisits':
@@ -52,7 +52,7 @@ function describeRejection({
     case 'tooManyOperations':
     case 'ttlTooLarge':
     case 'valueProvided':
-      return `the store says ${reason}`;
+      return `the store rejected the request (${reason})`;
     default:
       return unreachable(reason);
   }

@@ -60,8 +60,8 @@ export function isSerializable(request: LeaderRequest): boolean {
 }
 
 /**
- * Returns whether only the leader can serve a read accurately. This holds for the remaining time of a lease, because followers
- * learn of the start of a lease slightly late.
+ * Returns whether only the leader can serve a read accurately. This holds for the remaining TTL of a lease, because followers
+ * start counting it down slightly later than the leader.
  */
 export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
@@ -92,8 +92,8 @@ export function getEffectName({ kind }: Request): 'write' | 'change' | undefined
 }
 
 /**
- * Returns the final error of a request, for both clients and nodes. A rejection proves only that the rejected attempt had no
- * effect. If an earlier attempt may have taken effect, the outcome is `unknown`.
+ * Returns the error to report when a client or a node gives up on a request. A rejection proves only that the rejected attempt
+ * had no effect. If an earlier attempt may have taken effect, the error code is `unknown`.
  */
 export function createFinalError(rejection: ErrorReply, request: Request, mayHaveTakenEffect: boolean): ErrorReply {
   const effect = getEffectName(request);

@@ -11,11 +11,15 @@ import { assert } from '../lib/assert.ts';
 import { getErrorCode } from '../lib/errors.ts';
 import type { Address } from './address.ts';
 
-/** A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against a response. */
+/**
+ * The minimum length of the secret. A shorter one could be brute-forced offline by an attacker who has posed as a node and
+ * recorded the handshake.
+ */
 export const SECRET_BYTES_MIN = 32;
 
 /**
- * Session tickets are off, because a resumed session skips the key exchange, so a stolen ticket key could decrypt that session.
+ * Session tickets are disabled to keep forward secrecy. A resumed session skips the key exchange, so a stolen ticket key could
+ * decrypt it.
  */
 const TLS_OPTIONS = {
   secureOptions: constants.SSL_OP_NO_TICKET,

@@ -1,4 +1,6 @@
-/** The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which have ended. */
+/**
+ * The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which are still pending.
+ */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
@@ -9,8 +11,8 @@ import type { CommandSession } from '../kv/command.ts';
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
 /**
- * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because Lua's JSON encoder rounds longer
- * numbers.
+ * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because clients written in Lua would round
+ * longer numbers when they encode JSON.
  */
 export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
@@ -24,13 +26,16 @@ export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client
   return owner === 'node' ? NODE_SESSION_ID_MIN + bits : Math.max(1, bits % CLIENT_SESSION_IDS_END);
 }
 
-/** The maximum distance between the oldest pending write and the newest. The store remembers far more writes per session. */
+/**
+ * The maximum difference between the sequence numbers of the oldest and the newest pending write. The store keeps the results of
+ * far more writes per session for deduplication.
+ */
 const WINDOW_SIZE = 1024;
 
 export class Session {
   readonly id: number;
   #nextSeq = 1;
-  /** All writes with a lower sequence number have ended. */
+  /** All writes with a lower sequence number have completed or were abandoned. */
   #ackedBelow = 1;
   /** `#isPending[seq % WINDOW_SIZE]` tells whether write `seq` is pending. */
   readonly #isPending: boolean[] = Array.from({ length: WINDOW_SIZE }, () => false);
@@ -39,7 +44,7 @@ export class Session {
     this.id = id;
   }
 
-  /** Allocates a sequence number, which is in use until {@link end}. Returns undefined while the window is full. */
+  /** Allocates a sequence number, which is in use until {@link releaseSeq}. Returns undefined while the window is full. */
   allocateSeq(): number | undefined {
     const seq = this.#nextSeq;
     if (seq >= this.#ackedBelow + WINDOW_SIZE) return undefined;
@@ -48,17 +53,23 @@ export class Session {
     return seq;
   }
 
-  /** Creates the session tag of write `seq`. Every attempt gets a new tag, with the current `ackedBelow`. */
-  createTag(seq: number): CommandSession {
+  /**
+   * Creates the session fields to send with write `seq`. They are created anew for every attempt, so that `ackedBelow` is
+   * current.
+   */
+  createCommandSession(seq: number): CommandSession {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 
   /**
-   * Ends a completed or abandoned write. Once a later write has carried an `ackedBelow` above `seq`, the store rejects any
+   * Marks a write as completed or abandoned. Once a later write has carried an `ackedBelow` above `seq`, the store rejects any
    * delayed attempt of this write.
    */
-  end(seq: number): void {
-    assert(seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true, 'A write must end only once');
+  releaseSeq(seq: number): void {
+    assert(
+      seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true,
+      'A sequence number must be released only once',
+    );
     this.#isPending[seq % WINDOW_SIZE] = false;
     while (this.#ackedBelow < this.#nextSeq && this.#isPending[this.#ackedBelow % WINDOW_SIZE] === false)
       this.#ackedBelow += 1;

@@ -18,12 +18,11 @@ export interface Certificates {
 /**
  * Checks that the certificates and the key are usable.
  *
- * @throws OxideError `bad_request` for text that holds no certificate or key, for a key of another certificate, and if the key's
- * certificate is not first in the chain
+ * @throws OxideError `bad_request` if a PEM text is invalid, or if the key does not belong to the first certificate of the chain
  */
 export function checkCertificates({ ca, cert, key }: Certificates): void {
   if ((cert === undefined) !== (key === undefined))
-    throw new OxideError('bad_request', 'A certificate and its private key belong together: give both');
+    throw new OxideError('bad_request', 'A certificate and its private key must be given together');
   checkPem('certificate authority', { ca });
   checkPem('certificate', { cert });
   checkPem('private key', { key });
@@ -115,7 +114,7 @@ export function dial(
 ): DialledSocket {
   const { host } = address;
   const tcpSocket = connect({ ...address, noDelay: true, keepAlive: true });
-  // SNI does not allow IP addresses. Servers in Go speak HTTP/2 only if the handshake names it (ALPN).
+  // SNI does not allow IP addresses. `ALPNProtocols` is set because Go servers speak HTTP/2 only if the client offers it.
   const sniOptions = isIP(host) === 0 ? { servername: host } : {};
   const socket =
     certificates === undefined

@@ -1,4 +1,4 @@
-/** The schemas of watches and their events, and of the parts that other messages share with them. */
+/** The schemas of watch requests and watch events, and the basic schemas that other messages use too. */
 import {
   type Schema,
   bool,
@@ -19,34 +19,34 @@ import type { LeaderHint, WatchEvent, WatchRequest } from './protocol.ts';
 const TEXT_CHARS_MAX = 1_024;
 
 /** Machine-readable text, which is never truncated. */
-export const line: Schema<string> = text(TEXT_CHARS_MAX);
+export const shortText: Schema<string> = text(TEXT_CHARS_MAX);
 /** Human-readable text, which is truncated if it is too long. */
 export const truncatedText: Schema<string> = converted(
-  line,
+  shortText,
   (fullText) => fullText.slice(0, TEXT_CHARS_MAX),
   (decodedText) => decodedText,
 );
-export const leader: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: line }));
+export const leaderHint: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: shortText }));
 /**
- * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. Every other code promises that the
- * request had no effect, and the new code might not.
+ * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. This is the only safe choice, because
+ * every other code guarantees that the request had no effect.
  */
 export const errorCode: Schema<ErrorCode> = converted(
   openEnumeration(...ERROR_CODES),
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
 );
-export const watch: Schema<WatchRequest> = struct({
+export const watchRequest: Schema<WatchRequest> = struct({
   range,
   after: orUndefined(natural()),
   skip: optional(natural()),
   prevKv: bool,
 });
-export const event: Schema<WatchEvent> = converted(
+export const watchEvent: Schema<WatchEvent> = converted(
   taggedUnion({
     started: [1, { revision: natural() }],
     read: [2, { changes }],
-    error: [3, { code: errorCode, message: truncatedText, leader: optional(leader) }],
+    error: [3, { code: errorCode, message: truncatedText, leader: optional(leaderHint) }],
   }),
   (it) => (it.kind === 'started' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
   (encoded) => (encoded.kind === 'read' ? encoded.changes : encoded),

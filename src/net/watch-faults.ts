@@ -31,7 +31,7 @@ export class WatchFaults {
       get metrics() {
         return service.metrics;
       },
-      get areWatchesHeld() {
+      get areWatchesPaused() {
         return isHolding();
       },
       testControls: service.testControls,
@@ -85,8 +85,8 @@ export class WatchFaults {
     const { heldAfterRevision = Infinity, heldEvent, source } = watch;
     watch.heldAfterRevision = undefined;
     watch.heldEvent = undefined;
-    // The compaction error is raised here rather than by the node. The node can still serve recent changes from memory after a
-    // compaction, so with the node's check the outcome would depend on the size of those changes.
+    // The compaction error is raised here rather than by the node. After a compaction, the node can still serve as many recent
+    // changes as fit in memory. If the node did the check, the outcome would therefore depend on the size of the changes.
     if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
       this.#deliver(watch, { kind: 'rejected', reason: 'compacted', revision, compactedRevision });

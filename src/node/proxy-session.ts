@@ -95,9 +95,9 @@ export class ProxySession {
   }
 
   #send(write: WaitingWrite, session: Session, seq: number): void {
-    const command = addSession(write.request.command, session.createTag(seq));
+    const command = addSession(write.request.command, session.createCommandSession(seq));
     this.#submitToNode({ kind: 'write', command }, write.options, (reply) => {
-      session.end(seq);
+      session.releaseSeq(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {
         // If any attempt might have taken effect, the error code would be `unknown` instead of `session_expired`. So it is safe
         // to retry the write in a new session.

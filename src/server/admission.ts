@@ -317,7 +317,7 @@ export class AdmissionController implements PoolMember {
       // The options are copied field by field, because in V8 an object spread with an extra field would make a small read about
       // 10% slower.
       const { forward, timeoutMs } = options;
-      return service.submit(request, { forward, timeoutMs, hasMemory: this.#canRead }, (reply) => {
+      return service.submit(request, { forward, timeoutMs, hasMemoryForResult: this.#canRead }, (reply) => {
         const bytes = measureReply(reply);
         const canDeliver =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;

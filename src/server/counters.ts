@@ -66,8 +66,8 @@ export class ServerMetrics {
       get metrics() {
         return service.metrics;
       },
-      get areWatchesHeld() {
-        return service.areWatchesHeld;
+      get areWatchesPaused() {
+        return service.areWatchesPaused;
       },
       get testControls() {
         return service.testControls;

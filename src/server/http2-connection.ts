@@ -95,7 +95,7 @@ export class Http2ClientConnection implements Connection {
 
   finish(): void {
     this.#finishBeganAtMs ??= this.#host.nowMs();
-    this.#http2.finish();
+    this.#http2.closeGracefully();
     for (const call of this.#calls) call.stop();
   }
 

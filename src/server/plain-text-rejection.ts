@@ -5,7 +5,7 @@
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
 import { Flag, FrameType, Http2Code, Http2Error, unwrapPayload } from '../net/http2/frames.ts';
 import { createRejectionTrailers } from '../net/client-stream.ts';
-import { CODES } from '../net/etcd-errors.ts';
+import { STATUS_CODES } from '../net/etcd-errors.ts';
 import { FrameWriter } from '../net/http2/writer.ts';
 import { createErrorReply } from '../net/protocol.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
@@ -14,7 +14,7 @@ import type { FairSocket } from './turns.ts';
 
 const MESSAGE = 'This port requires TLS: use https://, or give the client the certificate authority of the store';
 const REJECTION = createErrorReply('bad_request', MESSAGE);
-const BODY = JSON.stringify({ error: MESSAGE, code: CODES.failedPrecondition.grpc, message: MESSAGE });
+const BODY = JSON.stringify({ error: MESSAGE, code: STATUS_CODES.failedPrecondition.grpc, message: MESSAGE });
 const TEXT_REPLIES = {
   json: `${encodeReply(REJECTION)}\n`,
   http1: `HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nContent-Length: ${BODY.length}\r\nConnection: close\r\n\r\n${BODY}`,

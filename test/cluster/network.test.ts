@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { NetworkFaults } from '../../src/cluster/network-faults.ts';
 import { Random } from '../../src/lib/random.ts';
-import { LinkTable } from '../../src/net/faults.ts';
+import { LinkFaultTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
 import { LONG } from '../support/long.ts';
@@ -280,7 +280,7 @@ describe('Cluster.onEvent()', () => {
 });
 
 test('the base delay is added to faults, survives healing, applies to new nodes, and is not shown as a fault', () => {
-  const table = new LinkTable();
+  const table = new LinkFaultTable();
   const network = new NetworkFaults(() => undefined, table);
   const readDelay = (from: number, to: number): number => table.sampleDelayMs(from, to, new Random(1));
   network.add(1);

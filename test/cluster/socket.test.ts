@@ -21,7 +21,7 @@ test('SocketTransport skips its backoff and dials a peer as soon as that peer co
     const options = {
       self,
       runId: self,
-      isAccepted: () => true,
+      isHelloAccepted: () => true,
       createDuplicateRejection: createRejection,
       host: HOST,
       port: basePort + self - 1,

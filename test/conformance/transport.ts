@@ -103,7 +103,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
 
     test('counts the bytes exchanged with a peer, and the sends that fail', async () => {
       const bytes = 100_000;
-      const failedCount = (): number => fixture.transport(1).traffic?.get(2)?.failedCount ?? 0;
+      const failedCount = (): number => fixture.transport(1).traffic?.get(2)?.failedSendCount ?? 0;
       const failedCountBefore = failedCount();
       for (let i = 0; i < 3; i++) fixture.transport(1).send(2, [createNumberedEnvelope(i, bytes)]);
       await eventually(() => expect(receivedNumbers(2)).toHaveLength(3));

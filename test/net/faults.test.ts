@@ -5,16 +5,16 @@
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
-import { LinkTable, NODES_MAX } from '../../src/net/faults.ts';
+import { LinkFaultTable, LINK_NODE_ID_MAX } from '../../src/net/faults.ts';
 
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 describe('LinkTable', () => {
   test('delivers on every link at first', () => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     const random = new Random(1);
-    for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++) {
+    for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {
+      for (let to = 1; to <= LINK_NODE_ID_MAX; to++) {
         expect(links.sampleDelayMs(from, to, random)).toBe(0);
         expect(links.isBlocked(from, to)).toBe(false);
       }
@@ -22,20 +22,21 @@ describe('LinkTable', () => {
   });
 
   test('keeps the faults of each directed link separate', () => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     const random = new Random(1);
-    for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
+    for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {
+      for (let to = 1; to <= LINK_NODE_ID_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
     }
-    for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++) expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
+    for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {
+      for (let to = 1; to <= LINK_NODE_ID_MAX; to++)
+        expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
     }
     links.set(1, 2, { ...HEALTHY, blocked: true });
     expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([true, false, false]);
   });
 
   test('blocking a link takes precedence over its delay, and healing the link removes both', () => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     const random = new Random(1);
     links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });
     expect(links.sampleDelayMs(1, 2, random)).toBe(Infinity);
@@ -44,7 +45,7 @@ describe('LinkTable', () => {
   });
 
   test.each([0, 0.001, 0.3, 0.999, 1])('loses frames with probability %d', (loss) => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     const random = new Random(7);
     links.set(1, 2, { ...HEALTHY, loss });
     const count = 20_000;
@@ -56,7 +57,7 @@ describe('LinkTable', () => {
   });
 
   test('makes the same decisions for the same seed', () => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     links.set(1, 2, { ...HEALTHY, loss: 0.5 });
     const sampleDelays = (): readonly number[] => {
       const random = new Random('same');
@@ -66,26 +67,26 @@ describe('LinkTable', () => {
   });
 
   test('shows changes at once in another table on the same buffer', () => {
-    const links = new LinkTable();
-    const shared = new LinkTable(links.buffer);
+    const links = new LinkFaultTable();
+    const shared = new LinkFaultTable(links.buffer);
     links.set(3, 4, { ...HEALTHY, blocked: true });
     expect(shared.isBlocked(3, 4)).toBe(true);
-    expect(new LinkTable().isBlocked(3, 4)).toBe(false);
+    expect(new LinkFaultTable().isBlocked(3, 4)).toBe(false);
   });
 
   test.each([
     [0, 1],
     [1, 0],
-    [NODES_MAX + 1, 1],
-    [1, NODES_MAX + 1],
+    [LINK_NODE_ID_MAX + 1, 1],
+    [1, LINK_NODE_ID_MAX + 1],
   ])('has no link from %d to %d', (from, to) => {
-    const links = new LinkTable();
+    const links = new LinkFaultTable();
     expect(() => links.set(from, to, HEALTHY)).toThrow(AssertionError);
     expect(() => links.sampleDelayMs(from, to, new Random(1))).toThrow(AssertionError);
     expect(() => links.isBlocked(from, to)).toThrow(AssertionError);
   });
 
   test.each([{ loss: -0.1 }, { loss: 1.1 }, { loss: NaN }, { delayMs: -1 }])('rejects %o', (faults) => {
-    expect(() => new LinkTable().set(1, 2, { ...HEALTHY, ...faults })).toThrow(AssertionError);
+    expect(() => new LinkFaultTable().set(1, 2, { ...HEALTHY, ...faults })).toThrow(AssertionError);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { LinkTable, NODES_MAX } from '../../src/net/faults.ts';
+import { LinkFaultTable, LINK_NODE_ID_MAX } from '../../src/net/faults.ts';
 import { FaultyTransport } from '../../src/net/faulty-transport.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
@@ -9,7 +9,7 @@ const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 /** The transport of node 1, which is connected to node 2. Its timers fire only when the test runs them. */
 class Fixture {
-  readonly links = new LinkTable();
+  readonly links = new LinkFaultTable();
   readonly timers: { readonly delayMs: number; readonly run: () => void }[] = [];
   /** The numbers of the envelopes that reached the inner transport. */
   readonly sentNumbers: number[] = [];
@@ -34,7 +34,7 @@ describe('FaultyTransport', () => {
     links.set(1, 2, HEALTHY);
     transport.send(2, [createNumberedEnvelope(2)]);
     expect(sentNumbers).toEqual([2]);
-    expect(transport.traffic.get(2)?.failedCount).toBe(1);
+    expect(transport.traffic.get(2)?.failedSendCount).toBe(1);
   });
 
   test('a cut link stops incoming frames, and does not affect the opposite direction', () => {
@@ -91,7 +91,7 @@ describe('FaultyTransport', () => {
 
   test('passes frames for a node outside the link table straight to the inner transport', () => {
     const { transport, sentNumbers } = new Fixture();
-    transport.send(NODES_MAX + 1, [createNumberedEnvelope(1)]);
+    transport.send(LINK_NODE_ID_MAX + 1, [createNumberedEnvelope(1)]);
     expect(sentNumbers).toEqual([1]);
   });
 });

@@ -15,7 +15,7 @@ import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
 
 useMoreIterations();
 
-const OWN_HANDSHAKE = { protocol: 5, id: 1, runId: 5, version: '0.9.0' };
+const OWN_HANDSHAKE = { protocolVersion: 5, id: 1, runId: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */
 const CHECKSUM_BYTES = 6;
 

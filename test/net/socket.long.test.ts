@@ -90,7 +90,12 @@ interface FakePeer {
   readonly received: (Handshake | readonly Envelope[] | undefined)[];
 }
 
-async function connectAsNode(port: number, id: number, runId: number = 5, protocol: number = 6): Promise<FakePeer> {
+async function connectAsNode(
+  port: number,
+  id: number,
+  runId: number = 5,
+  protocolVersion: number = 6,
+): Promise<FakePeer> {
   const received: FakePeer['received'] = [];
   const peer = new PeerCall(await openSocket(port), 'client', {
     onHandshake: (handshake) => {
@@ -102,7 +107,7 @@ async function connectAsNode(port: number, id: number, runId: number = 5, protoc
       else received.push(envelopes);
     },
   });
-  peer.sendHandshake({ protocol, id, runId, version: '0.9.0' });
+  peer.sendHandshake({ protocolVersion, id, runId, version: '0.9.0' });
   return { call: peer, received };
 }
 
@@ -197,7 +202,7 @@ describe('SocketTransport with untrusted connections', () => {
     node.transport.send(7, [createNumberedEnvelope(5)]);
     await eventually(() => expect(caller.received).toHaveLength(2));
     const nodeHandshake = {
-      protocol: 6,
+      protocolVersion: 6,
       id: 1,
       runId: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
@@ -472,7 +477,7 @@ describe('SocketTransport', () => {
     const closed = once(caller.call.socket, 'close');
     caller.call.send([createNumberedEnvelope(7)]);
     await closed;
-    expect(caller.received).toEqual([expect.objectContaining({ protocol: 6, id: 1 })]);
+    expect(caller.received).toEqual([expect.objectContaining({ protocolVersion: 6, id: 1 })]);
     expect(node.connectedPeers).toEqual([]);
   });
 

@@ -74,7 +74,7 @@ export class TestNode {
       secret,
       onUnauthenticated: (_, reason) => void authFailures.push(reason),
       runId: nextRunId++,
-      isAccepted: (id) => id !== UNKNOWN_NODE_ID,
+      isHelloAccepted: (id) => id !== UNKNOWN_NODE_ID,
       createDuplicateRejection: (_, runId) => ({
         kind: 'rejection',
         reason: 'another is there',

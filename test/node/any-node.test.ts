@@ -172,7 +172,9 @@ test('writes succeed even if their responses together exceed what one session ca
   // Each compare-and-swap fails, and its response contains the current value of 1 MB.
   network.submitAndWait(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
   const swap = createWriteRequest(createCas('k', 'w', 'x'));
-  const swaps = Array.from({ length: 20 }, () => network.submit(node, swap, { forward: true, repeat: true }));
+  const swaps = Array.from({ length: 20 }, () =>
+    network.submit(node, swap, { forward: true, retryInNodeSession: true }),
+  );
   network.runUntil(() => swaps.every(({ outcome }) => outcome !== undefined), 1000);
   expect(swaps.map(({ outcome }) => outcome)).toMatchObject(
     swaps.map(() => ({ kind: 'done', result: { kind: 'put', isUnmet: true } })),
@@ -209,7 +211,7 @@ class Writer {
   #write(): Submission {
     this.#submittedAtMs = this.#network.nowMs;
     const write = createWriteRequest(createPut(this.key, `${this.responses.length}`));
-    return this.#network.submit(this.#node, write, { forward: true, repeat: true });
+    return this.#network.submit(this.#node, write, { forward: true, retryInNodeSession: true });
   }
 
   /**

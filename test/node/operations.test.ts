@@ -107,7 +107,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('are rejected if they are too short for the node to add its session', () => {
     const { network, leader } = startCluster({ storage });
     for (const command of [Uint8Array.of(), Uint8Array.of(0x11)]) {
-      const write = network.submit(leader, { kind: 'write', command }, { forward: true, repeat: true });
+      const write = network.submit(leader, { kind: 'write', command }, { forward: true, retryInNodeSession: true });
       network.runUntil(() => write.outcome !== undefined, 1000);
       expect(write.outcome).toMatchObject({ code: 'bad_request' });
     }
@@ -128,7 +128,9 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const { network, leader, follower } = startCluster({ storage });
     const write = (id: number, request: Request): Reply | undefined => {
       let reply: Reply | undefined;
-      network.host(id).running.submit(request, { forward: true, repeat: true }, (response) => (reply = response));
+      network
+        .host(id)
+        .running.submit(request, { forward: true, retryInNodeSession: true }, (response) => (reply = response));
       network.run(network.nowMs + 1000);
       return reply;
     };

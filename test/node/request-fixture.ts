@@ -81,10 +81,10 @@ export class RequestFixture {
   }
 
   /** Submits a request and returns its id. */
-  submit(request: LeaderRequest, forward = true, repeat = false): number {
+  submit(request: LeaderRequest, forward = true, retryInNodeSession = false): number {
     const replies: Reply[] = [];
     this.replies.push(replies);
-    this.requests.submit(request, { forward, repeat }, (reply) => replies.push(reply));
+    this.requests.submit(request, { forward, retryInNodeSession }, (reply) => replies.push(reply));
     return FIRST_ID + this.replies.length - 1;
   }
 

@@ -102,7 +102,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
       const request = createWriteRequest(createDelete(`k${i}`));
-      const deletion = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
+      const deletion = network.submit(1, request, { forward: true, retryInNodeSession: i % 2 === 1 });
       expect(network.runUntil(() => deletion.outcome !== undefined, 5000)).toBe(true);
       expect(deletion.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });
     }

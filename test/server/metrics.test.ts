@@ -15,7 +15,7 @@ beforeEach(async () => {
   const [syncs, applies, roundTrip] = [new Histogram(), new Histogram(), new Histogram()];
   for (const ms of [1, 1, 300]) syncs.add(ms);
   roundTrip.add(2);
-  const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedCount: 1 }]]);
+  const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedSendCount: 1 }]]);
   const nodeMetrics: NodeMetrics = {
     syncDurations: syncs,
     applyDurations: applies,

@@ -1,7 +1,7 @@
 /** One connection to an etcd member, which makes a gRPC call for each request. It never retries. */
 import { OxideError } from '../../lib/errors.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
-import { CODES } from '../../net/etcd-errors.ts';
+import { STATUS_CODES } from '../../net/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import { EtcdCalls, type Credentials } from './calls.ts';
@@ -136,7 +136,7 @@ export class EtcdConnection implements NodeConnection {
 }
 
 function toHandshakeError({ code, message }: CallFailure): Error {
-  return code === CODES.unimplemented.grpc
+  return code === STATUS_CODES.unimplemented.grpc
     ? new WrongProtocolError(`another program listens there, which answers "${message}"`)
     : new Error(message);
 }

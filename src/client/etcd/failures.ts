@@ -1,14 +1,14 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
 import type { RejectionReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
-import { CODES, REJECTIONS } from '../../net/etcd-errors.ts';
+import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
 const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
-  Object.keys(REJECTIONS)
-    .filter((name): name is RejectionReason => name in REJECTIONS)
-    .map((reason) => [REJECTIONS[reason].message, reason]),
+  Object.keys(ETCD_ERROR_BY_REASON)
+    .filter((name): name is RejectionReason => name in ETCD_ERROR_BY_REASON)
+    .map((reason) => [ETCD_ERROR_BY_REASON[reason].message, reason]),
 );
 
 interface KnownError {
@@ -58,12 +58,12 @@ const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
 /** The gRPC codes that mean that a call had no effect, and that a retry would fail too. */
 const PERMANENT_CODES: ReadonlySet<number> = new Set(
   [
-    CODES.invalidArgument,
-    CODES.notFound,
-    CODES.permissionDenied,
-    CODES.failedPrecondition,
-    CODES.outOfRange,
-    CODES.unimplemented,
+    STATUS_CODES.invalidArgument,
+    STATUS_CODES.notFound,
+    STATUS_CODES.permissionDenied,
+    STATUS_CODES.failedPrecondition,
+    STATUS_CODES.outOfRange,
+    STATUS_CODES.unimplemented,
   ].map(({ grpc }) => grpc),
 );
 
@@ -84,5 +84,5 @@ export function needsNewToken({ message }: CallFailure): boolean {
 
 /** Whether etcd has rejected the user name or password. */
 export function isLoginRejected({ code, message }: CallFailure): boolean {
-  return code === CODES.invalidArgument.grpc && message.includes('authentication failed');
+  return code === STATUS_CODES.invalidArgument.grpc && message.includes('authentication failed');
 }

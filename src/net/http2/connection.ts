@@ -38,8 +38,8 @@ const STREAMS_MAX = 10_000;
 /** The time that the peer has to read the GOAWAY frame. */
 const LINGER_MS = 1_000;
 /**
- * The budget for frames that a peer could cheaply flood the connection with. It refills by one unit per millisecond, and by four
- * units for each DATA or HEADERS frame sent.
+ * Limits the frames that a peer could cheaply flood the connection with. Each such frame uses up part of this budget. The budget
+ * refills by one unit per millisecond, and by four units for each DATA or HEADERS frame sent.
  */
 const FLOOD_BUDGET_MAX = 10_000;
 /** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
@@ -61,8 +61,8 @@ export class Http2Connection {
   /** The open streams, keyed by half their identifier. All identifiers are odd, since only clients open streams. */
   readonly #streams: InFlightMap<Http2Stream> = new InFlightMap();
   #lastStreamId = -1;
-  /** No new streams are accepted in the states `finishing` and `closed`, and nothing is read in the state `closed`. */
-  #state: 'preface' | 'settings' | 'open' | 'finishing' | 'closed';
+  /** No new streams are accepted in the states `draining` and `closed`, and nothing is read in the state `closed`. */
+  #state: 'preface' | 'settings' | 'open' | 'draining' | 'closed';
   readonly #fieldReader = new FieldReader();
   /** A field block that awaits CONTINUATION frames. */
   #partialBlock: { readonly id: number; readonly flags: number; readonly bytes: Buffer } | undefined;
@@ -75,8 +75,11 @@ export class Http2Connection {
   /** Bytes received since the last WINDOW_UPDATE for the connection. */
   #receivedBytes = 0;
   #floodBudget = FLOOD_BUDGET_MAX;
-  /** The total number of units that had been earned (by time and by frames sent) when the flood budget was last refilled. */
-  #earnedAtLastRefill: number = performance.now();
+  /**
+   * The flood budget is refilled lazily. This is the cumulative refill (from elapsed time and frames sent) that has been applied
+   * so far.
+   */
+  #appliedRefillTotal: number = performance.now();
 
   constructor(socket: Duplex, options: Http2Options) {
     const { role } = options;
@@ -86,7 +89,7 @@ export class Http2Connection {
     this.#writer = writer;
     const removeStream = (stream: Http2Stream): void => {
       this.#streams.delete(stream.id >>> 1);
-      this.#closeIfFinished();
+      this.#closeIfDrained();
     };
     this.#host = { role, writer, removeStream };
     this.#state = role === 'server' ? 'preface' : 'settings';
@@ -127,7 +130,7 @@ export class Http2Connection {
     const stream = new Http2Stream(this.#host, this.#lastStreamId + 2, this.#peerInitialWindowBytes, false);
     stream.setListener(listener);
     const isFull = this.#streams.size >= this.#peerStreamsMax || stream.id > UINT31_MAX;
-    if (isFull || this.#state === 'finishing' || this.#state === 'closed') stream.close();
+    if (isFull || this.#state === 'draining' || this.#state === 'closed') stream.close();
     else this.#streams.set(stream.id >>> 1, stream);
     if (!stream.isClosed) this.#lastStreamId = stream.id;
     stream.sendHeaders(headers);
@@ -140,11 +143,11 @@ export class Http2Connection {
   }
 
   /** Stops accepting requests, and ends the connection when the open streams have finished. */
-  finish(): void {
-    if (this.#state === 'finishing' || this.#state === 'closed') return;
-    this.#state = 'finishing';
+  closeGracefully(): void {
+    if (this.#state === 'draining' || this.#state === 'closed') return;
+    this.#state = 'draining';
     this.#sendGoAway(Http2Code.noError, '');
-    this.#closeIfFinished();
+    this.#closeIfDrained();
   }
 
   #handleChunk(chunk: Buffer): void {
@@ -162,9 +165,9 @@ export class Http2Connection {
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
       this.#sendGoAway(error.code, error.message);
-      this.#state = 'finishing';
+      this.#state = 'draining';
       this.#closeStreams(0);
-      this.#closeIfFinished();
+      this.#closeIfDrained();
       setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
     }
   }
@@ -251,14 +254,14 @@ export class Http2Connection {
     }
     checkProtocol(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
     this.#lastStreamId = id;
-    const isFull = this.#state === 'finishing' || this.#streams.size >= STREAMS_MAX;
-    if (onRequest === undefined || isFull || !areFieldsValid(fields, true)) {
+    const isRefused = this.#state === 'draining' || this.#streams.size >= STREAMS_MAX;
+    if (onRequest === undefined || isRefused || !areFieldsValid(fields, true)) {
       this.#spendFloodBudget(1);
       return this.#writer.writeIntegers(
         FrameType.resetStream,
         id,
         4,
-        isFull ? Http2Code.refusedStream : Http2Code.protocol,
+        isRefused ? Http2Code.refusedStream : Http2Code.protocol,
       );
     }
     const stream = new Http2Stream(this.#host, id, this.#peerInitialWindowBytes, isLast);
@@ -302,9 +305,9 @@ export class Http2Connection {
     checkProtocol(payload.length >= 8, Http2Code.frameSize, 'GOAWAY frame is too short');
     // A client's GOAWAY concerns only pushed streams.
     if (this.#options.role === 'server') return;
-    this.#state = 'finishing';
+    this.#state = 'draining';
     this.#closeStreams(payload.readUInt32BE() & UINT31_MAX);
-    this.#closeIfFinished();
+    this.#closeIfDrained();
   }
 
   /**
@@ -319,9 +322,9 @@ export class Http2Connection {
   #spendFloodBudget(cost: number): void {
     this.#floodBudget -= cost;
     if (this.#floodBudget >= 0) return;
-    const earnedTotal = performance.now() + 4 * this.#writer.messageFrameCount;
-    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + earnedTotal - this.#earnedAtLastRefill);
-    this.#earnedAtLastRefill = earnedTotal;
+    const refillTotal = performance.now() + 4 * this.#writer.dataAndHeadersFrameCount;
+    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + refillTotal - this.#appliedRefillTotal);
+    this.#appliedRefillTotal = refillTotal;
     checkProtocol(
       this.#floodBudget >= 0,
       Http2Code.enhanceYourCalm,
@@ -333,8 +336,8 @@ export class Http2Connection {
     for (const [, stream] of this.#streams) if (stream.id > afterId) stream.close();
   }
 
-  #closeIfFinished(): void {
-    if (this.#state !== 'finishing' || this.#streams.size > 0) return;
+  #closeIfDrained(): void {
+    if (this.#state !== 'draining' || this.#streams.size > 0) return;
     this.#state = 'closed';
     this.flush();
     this.#socket.end();

@@ -1,5 +1,5 @@
 /**
- * HPACK, the header compression of HTTP/2 (RFC 7541). The reader keeps the dynamic table that the other end writes to. The writer
+ * HPACK, the header compression of HTTP/2 (RFC 7541). The reader keeps the dynamic table that the peer's encoder fills. The writer
  * refers to the static table only, so that a block can be encoded once and sent on any connection.
  */
 import { defined } from '../../lib/assert.ts';

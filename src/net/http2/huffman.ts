@@ -35,7 +35,7 @@ for (const prefix of STATES.keys())
     if (!STATES.has(pendingBits)) STATES.set(pendingBits, STATES.size);
     TRANSITIONS.push(512 * (STATES.get(pendingBits) ?? 0) + byte + 1);
   }
-/** The states in which a string may end, given that its last byte is padded with ones. */
+/** The states in which a string may end. The last byte of a string is padded with up to seven 1 bits. */
 const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) => STATES.get(ones));
 
 /** The output buffer is reused, because allocating one for each string would take longer than decoding the string. */

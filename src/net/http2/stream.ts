@@ -40,7 +40,7 @@ export class Http2Stream {
   #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
   /** Whether data had to be queued because it could not be sent at once. Only then is `onDrained` called. */
-  #hasWaited = false;
+  #hasQueuedData = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
   #trailers: Uint8Array | undefined;
   #hasReceivedEnd: boolean;
@@ -61,7 +61,7 @@ export class Http2Stream {
     return this.#isClosed;
   }
 
-  /** The number of queued bytes that wait for the other end to read. */
+  /** The number of bytes that are queued until flow control or the socket allows them to be sent. */
   get unsentBytes(): number {
     return this.#unsentBytes;
   }
@@ -79,9 +79,9 @@ export class Http2Stream {
     this.#unsentBytes += bytes.length;
     this.#host.writer.queuedBytes += bytes.length;
     if (this.#unsentChunks.length > 1) return;
-    this.#hasWaited = false;
+    this.#hasQueuedData = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
-    this.#hasWaited = this.#unsentBytes > 0;
+    this.#hasQueuedData = this.#unsentBytes > 0;
   }
 
   /**
@@ -164,7 +164,7 @@ export class Http2Stream {
       writer.queuedBytes -= part.length;
       writer.writeFrame(FrameType.data, 0, this.id, part);
       const trailers = this.#trailers;
-      if (this.#unsentBytes === 0 && this.#hasWaited) this.onDrained?.();
+      if (this.#unsentBytes === 0 && this.#hasQueuedData) this.onDrained?.();
       if (this.#unsentBytes === 0 && trailers !== undefined && !this.#isClosed) this.#sendEndStream(trailers);
     }
     return this.#unsentBytes > 0 && this.#sendWindowBytes > 0;
@@ -183,8 +183,8 @@ export class Http2Stream {
   }
 
   /**
-   * Copies the unsent rest of a mostly sent message, so that a peer that withholds WINDOW_UPDATE frames cannot keep the whole
-   * message in memory.
+   * Copies the remainder of a chunk that has mostly been sent. A view would keep the whole chunk in memory for as long as the
+   * peer withholds WINDOW_UPDATE frames.
    */
   #copyRestOfFirstChunk(): void {
     const [firstChunk] = this.#unsentChunks;

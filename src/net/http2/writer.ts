@@ -1,6 +1,6 @@
 /**
  * The writing end of an HTTP/2 connection. The frames of one event-loop turn go out in one write. Large responses are sent in
- * pieces, interleaved with other streams and with the thread's other work.
+ * batches, interleaved with other streams and with the thread's other work.
  */
 import type { Duplex } from 'node:stream';
 import { concatBytes } from '../../lib/bytes.ts';
@@ -16,7 +16,7 @@ export const INITIAL_WINDOW_BYTES = 65_535;
 const FRAME_HEADER_BYTES = 9;
 const SLAB_BYTES = 16_384;
 /** The amount of data that is passed to the socket at a time. */
-const PIECE_BYTES = 262_144;
+const SOCKET_BATCH_BYTES = 262_144;
 /**
  * A prefix for a field block that sets the size of the dynamic table to 0 (RFC 7541, §6.3). The encoder never uses that table.
  */
@@ -34,7 +34,7 @@ export class FrameWriter {
   /** Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE, so the next block must begin with a table size update. */
   mustShrinkTable = false;
   /** DATA and HEADERS frames sent so far. */
-  messageFrameCount = 0;
+  dataAndHeadersFrameCount = 0;
   /** Bytes of data still queued in the streams. */
   queuedBytes = 0;
   /** Streams with queued data and an open flow-control window, in round-robin order. */
@@ -61,7 +61,7 @@ export class FrameWriter {
 
   /** The maximum payload size of the next DATA frame. */
   get sendableBytes(): number {
-    return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES_MAX);
+    return this.unsentBytes >= SOCKET_BATCH_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES_MAX);
   }
 
   /** Sends the data of a stream, either at once or when its turn comes in the round-robin order. */
@@ -109,7 +109,7 @@ export class FrameWriter {
 
   /** Sends a frame: length u24 | type u8 | flags u8 | stream u32, 0 for the connection | payload, big-endian (§4.1). */
   writeFrame(type: number, flags: number, streamId: number, payload: Uint8Array): void {
-    if (type <= FrameType.headers) this.messageFrameCount += 1;
+    if (type <= FrameType.headers) this.dataAndHeadersFrameCount += 1;
     if (type === FrameType.data) this.#windowBytes -= payload.length;
     const bytes = FRAME_HEADER_BYTES + payload.length;
     if (this.#end === this.#start) queueMicrotask(this.flush);
@@ -134,14 +134,14 @@ export class FrameWriter {
     this.#start = this.#end;
     // A buffer that was enlarged for a large response is released.
     if (this.#slab.length > SLAB_BYTES) [this.#slab, this.#start, this.#end] = [Buffer.alloc(0), 0, 0];
-    if (this.#socket.writable) this.#socket.write(bytes, this.#scheduleNextPiece);
+    if (this.#socket.writable) this.#socket.write(bytes, this.#scheduleNextBatch);
   };
 
   /**
-   * Sends the next piece in a later event-loop turn. With a fast reader every write succeeds at once, so sending the piece right
+   * Sends the next batch in a later event-loop turn. With a fast reader every write succeeds at once, so sending the batch right
    * away would starve other work.
    */
-  readonly #scheduleNextPiece = (): void => {
+  readonly #scheduleNextBatch = (): void => {
     if (this.readyStreams.size === 0 || this.#isSending) return;
     this.#isSending = true;
     setImmediate(() => {

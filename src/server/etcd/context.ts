@@ -11,7 +11,7 @@ import type { NodeService, Reply, Request, SubmitOptions } from '../../net/proto
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import { ServerMetrics } from '../counters.ts';
 import type { AdmissionController } from '../admission.ts';
-import { type EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
+import { type EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
@@ -170,10 +170,10 @@ export class Context {
     caller: Caller,
     onResult: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
-    // Clients of etcd have no sessions, so they cannot retry a write safely. With `repeat`, the node retries the write for them.
+    // Clients of etcd have no sessions, so they cannot retry a write safely. With `retryInNodeSession`, the node retries the write for them.
     // Otherwise the outcome of the write would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
-    const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
+    const options = { forward: this.forward, timeoutMs, retryInNodeSession: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, onResult);
@@ -206,7 +206,7 @@ export class Context {
     caller: Caller,
     onResult: (result: OfKind<R, K>) => void,
   ): void {
-    if (result.kind === 'rejected') caller.fail(REJECTIONS[result.reason]);
+    if (result.kind === 'rejected') caller.fail(ETCD_ERROR_BY_REASON[result.reason]);
     else if (hasKind(result, kind)) onResult(result);
     else caller.fail(UNEXPECTED_REPLY);
   }

@@ -8,7 +8,7 @@ import {
 } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
-import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
+import { EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import { NO_KEY, toLockServiceError } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { Observer, createLeaderQuery } from './observer.ts';
@@ -56,7 +56,7 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    if (lease < REGULAR_LEASE_ID_MIN) throw toLockServiceError(REJECTIONS.leaseNotFound);
+    if (lease < REGULAR_LEASE_ID_MIN) throw toLockServiceError(ETCD_ERROR_BY_REASON.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
     context.write(
       createTxn([createLockTokenCompare(key, rev)], [put]),

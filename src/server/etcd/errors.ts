@@ -1,17 +1,17 @@
 /** The errors of etcd's API. Clients compare both the gRPC code and the text, so both must match etcd's. */
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { CODES, EtcdError } from '../../net/etcd-errors.ts';
+import { STATUS_CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
 import { NO_LEADER as NO_LEADER_REPLY, TIMED_OUT } from '../../net/request-kinds.ts';
 
 /** How a call ended. `canceled` means that the client disconnected. */
-export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
+export type CallOutcome = 'ok' | 'canceled' | keyof typeof STATUS_CODES;
 
 export const CALL_OUTCOMES: readonly CallOutcome[] = [
   'ok',
   'canceled',
-  ...Object.keys(CODES).filter((name): name is keyof typeof CODES => name in CODES),
+  ...Object.keys(STATUS_CODES).filter((name): name is keyof typeof STATUS_CODES => name in STATUS_CODES),
 ];
 
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
@@ -46,7 +46,7 @@ export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver:
  * code only if a retry may succeed, either later or on another node.
  */
 export function toLockServiceError(error: EtcdError): EtcdError {
-  const isPermanent = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
+  const isPermanent = STATUS_CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
   return isPermanent ? new EtcdError('unknown', error.message) : error;
 }
 

@@ -103,7 +103,10 @@ function toEtcdMember(context: Context, { id, role, address, client }: MemberSta
   const sharedUrls = testControls?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));
   return {
     ID: BigInt(id),
-    name: testControls?.name === undefined ? `n${id}` : `${testControls.name}${id === 1 ? '' : `-${id}`}`,
+    name:
+      testControls?.firstMemberName === undefined
+        ? `n${id}`
+        : `${testControls.firstMemberName}${id === 1 ? '' : `-${id}`}`,
     // Nodes in the threads of one process have no peer address, but clients expect one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
     clientURLs: sharedUrls?.length === 0 ? [context.dialledUrl] : (sharedUrls ?? ownUrls),

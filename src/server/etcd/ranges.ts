@@ -6,7 +6,7 @@
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
-import { REJECTIONS } from '../../net/etcd-errors.ts';
+import { ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
 import { toEtcdKeyValue } from './operations.ts';
 
@@ -25,7 +25,8 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     timeoutMs: output.timeoutMs,
     admission: output.admission,
     fail(error) {
-      if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query)) readInPages(context, query, isLocal, output);
+      if (error === ETCD_ERROR_BY_REASON.rangeTooLarge && isInKeyOrder(query))
+        readInPages(context, query, isLocal, output);
       else output.fail(error);
     },
   };

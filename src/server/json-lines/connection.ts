@@ -306,7 +306,7 @@ export class JsonConnection implements Connection {
   #submit(parsed: ParsedRequest, slot: ReplySlot): void {
     const { service, forward } = this.#host;
     if (parsed.isConcurrent === true)
-      return this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
+      return this.#admission.requests.submit(service, parsed.request, { forward, retryInNodeSession: true }, (reply) =>
         this.#fillSlot(slot, parsed.encode(reply)),
       );
     this.#waitingRequests.push({ parsed, slot });
@@ -327,7 +327,7 @@ export class JsonConnection implements Connection {
       this.#waitingRequests.shift();
       this.#inFlightClass = requestClass;
       this.#inFlightCount += 1;
-      this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
+      this.#admission.requests.submit(service, parsed.request, { forward, retryInNodeSession: true }, (reply) => {
         this.#inFlightCount -= 1;
         this.#fillSlot(slot, parsed.encode(reply));
         this.#submitWaitingRequests();

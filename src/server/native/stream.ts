@@ -92,7 +92,7 @@ export class NativeCall implements StreamListener {
       admission: admission.streams,
       onItems: () => this.#scheduleFlush(),
       isOutputFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
-      submitOptions: { forward, repeat: true },
+      submitOptions: { forward, retryInNodeSession: true },
     });
     stream.sendHeaders(RESPONSE_HEADERS);
     stream.onDrained = () => this.#resumeProcessing();

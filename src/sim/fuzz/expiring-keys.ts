@@ -78,7 +78,7 @@ export class ExpiringKeys {
       );
       if (!isRenewal && this.#keys.push(expiringKey) > KEYS_MAX) this.#keys.shift();
     };
-    this.#options.send(node, createWriteRequest(put), onResponse, { forward: true, repeat: true });
+    this.#options.send(node, createWriteRequest(put), onResponse, { forward: true, retryInNodeSession: true });
   }
 
   #read(node: NodeId, expiringKey: ExpiringKey): void {

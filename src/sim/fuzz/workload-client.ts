@@ -174,7 +174,10 @@ export class WorkloadClient {
     const onResponse = (response: ClientResponse): void => {
       if (this.#inFlightToken === token) this.#handleResponse(task, response);
     };
-    this.#workload.send(node, task.request, onResponse, { forward: this.#random.chance(0.7), repeat: true });
+    this.#workload.send(node, task.request, onResponse, {
+      forward: this.#random.chance(0.7),
+      retryInNodeSession: true,
+    });
   }
 
   /** Handles a response. `lost` means that the node crashed, or that the client timed out. */

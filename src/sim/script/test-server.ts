@@ -94,7 +94,7 @@ export class TestStore {
   async #listen({
     listen,
     advertisedUrls = [],
-    name,
+    name: firstMemberName,
     progressMs: progressIntervalMs,
   }: TestStoreOptions): Promise<void> {
     const proxy = this.cluster.createProxy();
@@ -106,7 +106,7 @@ export class TestStore {
       watch: (request, options, onEvent) => proxy.watch(request, options, onEvent),
       openBackup: proxy.openBackup?.bind(proxy),
       testControls: {
-        name,
+        firstMemberName,
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressIntervalMs,

@@ -20,8 +20,8 @@ import {
   converted,
 } from '../../lib/codec/schema.ts';
 import { request } from '../../net/client-messages.ts';
-import { line, truncatedText } from '../../net/watch-codec.ts';
-import { NODES_MAX } from '../../net/faults.ts';
+import { shortText, truncatedText } from '../../net/watch-codec.ts';
+import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
 import { parseSelector, formatSelector } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { VirtualAction } from './api.ts';
@@ -60,8 +60,8 @@ const HASH_CHARS = 16;
 /** The start of a run. */
 export const START_POSITION: Position = { step: 0, atMs: 0, actionCount: 0, hash: '' };
 
-const node = natural(1, NODES_MAX);
-const nodes = array(node, NODES_MAX);
+const node = natural(1, LINK_NODE_ID_MAX);
+const nodes = array(node, LINK_NODE_ID_MAX);
 const faults: Schema<LinkFaults> = struct({
   blocked: optional(bool),
   loss: optional(float(0)),
@@ -75,7 +75,7 @@ const anyAction: Schema<VirtualAction> = taggedUnion({
   wipe: [5, { node }],
   freeze: [6, { node }],
   thaw: [7, { node }],
-  partition: [8, { groups: array(nodes, NODES_MAX) }],
+  partition: [8, { groups: array(nodes, LINK_NODE_ID_MAX) }],
   isolate: [9, { node }],
   rejoin: [10, { node }],
   heal: [11, {}],
@@ -84,7 +84,7 @@ const anyAction: Schema<VirtualAction> = taggedUnion({
     13,
     {
       action: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
-      selector: converted(line, formatSelector, parseSelector),
+      selector: converted(shortText, formatSelector, parseSelector),
     },
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],

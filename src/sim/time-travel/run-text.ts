@@ -18,7 +18,7 @@ import {
   struct,
   optional,
 } from '../../lib/codec/schema.ts';
-import { line } from '../../net/watch-codec.ts';
+import { shortText } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { type RunSetup, EXTENSIONS } from './api.ts';
 import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA } from './recording.ts';
@@ -53,15 +53,15 @@ const SEED_MAX = 0xffff_ffff;
 const RUN_CODEC: Codec<SharedRun> = createCodec(
   'run',
   struct({
-    version: line,
+    version: shortText,
     seed: natural(0, SEED_MAX),
     nodes: natural(1, INITIAL_MEMBERS_MAX),
     timeoutOrder: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
     engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
     actions: RECORDED_ACTIONS_SCHEMA,
-    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: line }),
-    broken: optional(line),
+    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: shortText }),
+    broken: optional(shortText),
     singleEntries: optional(presenceFlag),
     omitsNoop: optional(presenceFlag),
     extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),

@@ -168,7 +168,7 @@ export class VirtualClients {
   submit(
     node: number,
     request: Request,
-    { forward, repeat = false }: SubmitOptions,
+    { forward, retryInNodeSession = false }: SubmitOptions,
     onResponse: (response: ClientResponse) => void,
   ): () => void {
     // An oversized request is rejected here, because a recording that contained it could not be decoded.
@@ -186,7 +186,14 @@ export class VirtualClients {
       if (isUserRequest && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
       this.#time.runClientCode(() => onResponse(response));
     });
-    this.#run.perform({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
+    this.#run.perform({
+      kind: 'request',
+      node,
+      id,
+      request,
+      forward,
+      ...(retryInNodeSession ? { repeat: retryInNodeSession } : {}),
+    });
     this.#time.advanceWhileAwaited();
     return () => void this.#pendingRequests.delete(id);
   }

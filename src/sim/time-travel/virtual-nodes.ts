@@ -3,7 +3,7 @@ import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
-import { NODES_MAX } from '../../net/faults.ts';
+import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
 import type { VirtualAction } from './api.ts';
 import type { ClusterData } from './cluster-data.ts';
 import type { VirtualClients } from './virtual-clients.ts';
@@ -105,7 +105,7 @@ export class VirtualNodes {
   /** Starts a node, which then waits to become a member. */
   async #startNode(): Promise<VirtualNode> {
     const { run, clock, data } = this.#options;
-    const id = data.identity.allocateId(NODES_MAX);
+    const id = data.identity.allocateId(LINK_NODE_ID_MAX);
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const startPromise = node.start();

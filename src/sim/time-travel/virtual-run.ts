@@ -322,13 +322,13 @@ export class VirtualRun {
       case 'command':
         return;
       case 'request': {
-        const { id, request, forward, repeat = false } = action;
+        const { id, request, forward, repeat: retryInNodeSession = false } = action;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
         const onResponse = (response: ClientResponse): void => {
           this.#recorder?.recordResponse(id, response);
           this.#options.onResponse(id, response);
         };
-        scheduler.submit(action.node, request, onResponse, { forward, repeat });
+        scheduler.submit(action.node, request, onResponse, { forward, retryInNodeSession });
         return;
       }
       default:

@@ -7,7 +7,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { translateFailure } from '../../../src/client/etcd/failures.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
-import { EtcdError, REJECTIONS } from '../../../src/net/etcd-errors.ts';
+import { EtcdError, ETCD_ERROR_BY_REASON } from '../../../src/net/etcd-errors.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { closeAll, closeLater } from '../servers.ts';
@@ -188,7 +188,7 @@ test('a scan asks for fewer keys per page when a response would be too large', a
     const steps = getValueAtPath(request, 'success');
     const limit = getValueAtPath(Array.isArray(steps) ? steps[0] : undefined, 'request_range', 'limit');
     limits.push(limit);
-    if (Number(limit) > 100) throw REJECTIONS.rangeTooLarge;
+    if (Number(limit) > 100) throw ETCD_ERROR_BY_REASON.rangeTooLarge;
     return createReadResponse(createKeyValue('a', '1'), createKeyValue('b', '2'));
   });
   expect(await (await connectClient(etcd)).scan('')).toHaveLength(2);

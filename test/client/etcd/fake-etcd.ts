@@ -2,7 +2,7 @@
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
-import { CODES, EtcdError } from '../../../src/net/etcd-errors.ts';
+import { STATUS_CODES, EtcdError } from '../../../src/net/etcd-errors.ts';
 import * as messages from '../../../src/net/etcd-messages.ts';
 import { encodeWithPrefix } from '../../../src/net/grpc-call.ts';
 import { MessageSplitter, createTrailers } from '../../../src/net/grpc-frames.ts';
@@ -50,7 +50,7 @@ export class FakeEtcd {
     const etcd = new FakeEtcd(respond);
     const server = await openTcpServer((socket) => {
       const http2 = new Http2Connection(socket, { role: 'server', onRequest: etcd.#openStream.bind(etcd) });
-      socket.once('close', () => http2.finish());
+      socket.once('close', () => http2.closeGracefully());
     });
     etcd.endpoint = `etcd://${getServerEndpoint(server)}`;
     etcd.closeConnections = server.closeConnections;
@@ -63,7 +63,7 @@ export class FakeEtcd {
     const [requestCodec, responseCodec] = CODECS[method] ?? [];
     stream.sendHeaders(RESPONSE_HEADERS);
     if (requestCodec === undefined || responseCodec === undefined) {
-      stream.end(encodeFields(createTrailers(CODES.unimplemented.grpc, `unknown service ${method}`)));
+      stream.end(encodeFields(createTrailers(STATUS_CODES.unimplemented.grpc, `unknown service ${method}`)));
       return { onData: () => undefined, onEnd: () => undefined, onClose: () => undefined };
     }
     const isStream = method === 'Watch/Watch';
@@ -78,7 +78,7 @@ export class FakeEtcd {
         if (response !== undefined) send(response);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
-        stream.end(encodeFields(createTrailers(CODES[error.code].grpc, error.message)));
+        stream.end(encodeFields(createTrailers(STATUS_CODES[error.code].grpc, error.message)));
       }
     });
     return { onData: (chunk) => void splitter.push(chunk), onEnd: () => undefined, onClose: () => undefined };

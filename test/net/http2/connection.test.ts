@@ -57,7 +57,7 @@ beforeEach(async () => {
 
 afterEach(async () => {
   for (const close of cleanups.splice(0)) close();
-  for (const connection of connections.splice(0)) connection.finish();
+  for (const connection of connections.splice(0)) connection.closeGracefully();
   await new Promise((resolve) => void server.close(resolve));
 });
 
@@ -133,7 +133,7 @@ describe('node:http2', () => {
     const response = post(client, Buffer.alloc(0));
     const stream = await serverStream;
     const goAwayCode = new Promise((resolve) => client.on('goaway', resolve));
-    connections[0]?.finish();
+    connections[0]?.closeGracefully();
     expect(await goAwayCode).toBe(constants.NGHTTP2_NO_ERROR);
     stream.sendHeaders(RESPONSE_HEADERS);
     stream.end(TRAILERS);
@@ -260,7 +260,7 @@ describe('our own client', () => {
   test('sends a request, and closes the stream after the response', async () => {
     const { client, socket } = await dial();
     const responses = Promise.all([10, 10_000_000].map((bytes) => sendRequest(client, Buffer.alloc(bytes))));
-    client.finish();
+    client.closeGracefully();
     expect(await responses).toEqual([
       [...OK_HEADERS, '10 bytes', 'closed'],
       [...OK_HEADERS, '10000000 bytes', 'closed'],

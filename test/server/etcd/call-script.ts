@@ -15,7 +15,7 @@
  * `"x*1000"` stands for a thousand x's.
  */
 import { assert, defined } from '../../../src/lib/assert.ts';
-import { CODES } from '../../../src/net/etcd-errors.ts';
+import { STATUS_CODES } from '../../../src/net/etcd-errors.ts';
 import type { Call, GrpcClient, Outcome } from './grpc-client.ts';
 import { BYTES_FIELDS, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
 
@@ -163,6 +163,6 @@ export class CallScript {
 
 /** Formats an error. The text of `unimplemented` is omitted, because clients do not compare it. */
 function formatError(code: number, message: string): string {
-  const [name = String(code)] = Object.entries(CODES).find(([, { grpc }]) => grpc === code) ?? [];
+  const [name = String(code)] = Object.entries(STATUS_CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;
 }

@@ -362,7 +362,7 @@ describe('calls', () => {
 
   test('writes are submitted so that the node can retry them safely', async () => {
     await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
-    expect(service.submitOptions).toEqual([{ forward: true, repeat: true }]);
+    expect(service.submitOptions).toEqual([{ forward: true, retryInNodeSession: true }]);
   });
 
   test('members that listen on a wildcard address are listed with the address that the client dialed', async () => {

@@ -45,7 +45,7 @@ export class StoreService implements NodeService {
     this.requests.push(request);
     this.submitOptions.push(options);
     const reply =
-      this.intercept(request) ?? (options.hasMemory?.() === false ? NO_MEMORY : this.#handleRequest(request));
+      this.intercept(request) ?? (options.hasMemoryForResult?.() === false ? NO_MEMORY : this.#handleRequest(request));
     this.deliver(() => onReply(reply));
   }
 

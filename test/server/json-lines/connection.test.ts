@@ -217,7 +217,7 @@ describe('json lines: errors of the node', () => {
   test.each([true, false])('the option forward: %s reaches the node', async (forward) => {
     const otherServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
     await sendAndReadLines(otherServer.port, '"Status"\n');
-    expect(service.submitOptions).toEqual([{ forward, repeat: true }]);
+    expect(service.submitOptions).toEqual([{ forward, retryInNodeSession: true }]);
     await otherServer.close();
   });
 });
