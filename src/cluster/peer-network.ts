@@ -11,7 +11,7 @@ import { LinkFaultTable } from '../net/faults.ts';
 import { FaultyTransport } from '../net/faulty-transport.ts';
 import type { Envelope, Transport } from '../net/protocol.ts';
 import type { PeerReachability, SocketPeer, SocketTransport } from '../net/socket.ts';
-import type { Contact } from '../node/env.ts';
+import type { PeerEndpoint } from '../node/env.ts';
 import type { Node } from '../node/node.ts';
 import type { WorkerConfig } from './control.ts';
 
@@ -69,7 +69,7 @@ export class PeerNetwork {
       runId: node.runId,
       ...(network.kind === 'sockets' ? network.listenAddress : { host: LOOPBACK, port: 0 }),
       secret: network.secret,
-      peers: listPeers(this.#config, node.contacts),
+      peers: listPeers(this.#config, node.peerEndpoints),
       onReceive,
       onConnected: (peer) => this.#handleConnected(peer),
       onDisconnected,
@@ -95,7 +95,7 @@ export class PeerNetwork {
    * Dials the members of a new configuration if they run in other processes. In an in-process cluster, the supervisor calls
    * `setPeers` instead.
    */
-  dialContacts(contacts: readonly Contact[] | undefined): void {
+  dialContacts(contacts: readonly PeerEndpoint[] | undefined): void {
     if (this.#config.network.kind === 'sockets') this.setPeers(listPeers(this.#config, contacts));
   }
 
@@ -129,7 +129,7 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
  * address is preferred for initial members, and the logged address for members that were added later. The other address is the
  * fallback, since a member may have moved. A node that has not joined the cluster yet dials the peers on its command line.
  */
-function listPeers({ network }: WorkerConfig, contacts: readonly Contact[] | undefined): readonly SocketPeer[] {
+function listPeers({ network }: WorkerConfig, contacts: readonly PeerEndpoint[] | undefined): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];
   if (contacts === undefined) return network.peers;
   const configuredAddresses = new Map(network.peers.map(({ id, address }) => [id, address]));

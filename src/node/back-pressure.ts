@@ -1,7 +1,7 @@
 /**
- * Slows writes down while the engine's compactions fall behind, so that writes need not be rejected later. Writes are then
- * admitted at a fraction of the rate at which they were applied before. LevelDB delays each write by a millisecond for the same
- * reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
+ * Throttles writes while the storage engine's compactions fall behind, so that writes need not be rejected later. The allowed
+ * rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by a millisecond for
+ * the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
  */
 
 /** The write rate is averaged over this period. */
@@ -24,7 +24,7 @@ export class BackPressure {
   /** The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget. */
   #budgetBytes = 0;
   /** The time at which writes are admitted again. */
-  opensAtMs: number = -Infinity;
+  pausedUntilMs: number = -Infinity;
 
   constructor(nowMs: number) {
     this.#lastUpdateMs = nowMs;
@@ -52,7 +52,7 @@ export class BackPressure {
   get state(): 'open' | 'paused' | 'rejecting' {
     if (this.#pressurePercent <= 0) return 'open';
     if (this.#pressurePercent >= 100) return 'rejecting';
-    return this.#lastUpdateMs >= this.opensAtMs ? 'open' : 'paused';
+    return this.#lastUpdateMs >= this.pausedUntilMs ? 'open' : 'paused';
   }
 
   recordApplied(bytes: number): void {
@@ -63,7 +63,7 @@ export class BackPressure {
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;
-    this.opensAtMs = this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);
+    this.pausedUntilMs = this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);
   }
 
   get #throttledBytesPerMs(): number {

@@ -1,6 +1,6 @@
 /**
  * Writes backups of a node as etcd database files, with the same keys, revisions, history and leases. A backup contains the state
- * at the moment it began. The node writes it in slices, and serves requests between them.
+ * at the moment it began. The node writes it incrementally, and serves requests in between.
  */
 import { assert } from '../lib/assert.ts';
 import { encodeUtf8 } from '../lib/bytes.ts';
@@ -27,11 +27,11 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 const BACKUPS_MAX = 4;
 /**
  * The number of generator steps in one call of `next`. Together the steps take about two milliseconds, during which heartbeats
- * and clients wait. Steps are counted instead of time, because elapsed time would include the time during which other processes
- * had the CPU.
+ * and clients wait. The limit counts steps, because a time limit would also count the time during which the process was
+ * descheduled.
  */
-const STEPS_PER_SLICE = 2;
-const LEASES_PER_SLICE = 1024;
+const STEPS_PER_CALL = 2;
+const LEASES_PER_STEP = 1024;
 
 const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
 const DISK_FULL_MESSAGE =
@@ -104,7 +104,7 @@ class OpenBackup implements Backup {
   }
 
   next(): BackupPart | ErrorReply | undefined {
-    for (let count = 0; count < STEPS_PER_SLICE && this.#endError === undefined; count++) {
+    for (let count = 0; count < STEPS_PER_CALL && this.#endError === undefined; count++) {
       const part = this.#step();
       if (part !== undefined) return { kind: 'part', ...part };
     }
@@ -139,7 +139,9 @@ class OpenBackup implements Backup {
   }
 }
 
-/** Generates a backup in steps of about a millisecond each. The steps that sort and plan yield no part. */
+/**
+ * Generates a backup in steps of about a millisecond each. A step that only sorts data or plans the file layout yields undefined.
+ */
 function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
   const { compactedRevision, count: keyCount } = machine.store;
@@ -170,7 +172,7 @@ function* collectLeases(
     const id = toEtcdLeaseId(lease.id);
     const remainingSeconds = Math.max(1, Math.ceil(table.remainingMs(lease) / 1000));
     etcdLeases.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
-    if (etcdLeases.length % LEASES_PER_SLICE === 0) yield undefined;
+    if (etcdLeases.length % LEASES_PER_STEP === 0) yield undefined;
   }
   const sortedLeases = yield* sortInSteps(etcdLeases, compareLeases);
   // Duplicate ids are dropped. They can occur because a key with its own time to live gets a generated lease id in the backup,
@@ -206,7 +208,7 @@ function* mapIterable<T, U>(items: Iterable<T>, transform: (item: T) => U): Iter
   for (const item of items) yield transform(item);
 }
 
-/** Returns the contents of the `meta` bucket: the log position, which a restore replaces, and the compacted revision. */
+/** Returns the contents of the `meta` bucket: the configuration, the applied index, the term and the compacted revision. */
 function buildMetaKeyValues({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;

@@ -1,10 +1,10 @@
 /**
  * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
- *   life.17.3.2868904731     the 17th boot, with age 3 (see below) and the random run id 2868904731
+ *   life.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
  *
  * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
- * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age in its
+ * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the counter in its
  * boot id, so that peers also detect a copy that was made since the last start.
  */
 import { defined } from '../lib/assert.ts';
@@ -14,14 +14,15 @@ import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
 /**
- * The number of boot ids that a directory keeps. A peer that knows only boot ids older than these cannot check the directory, and
- * accepts it.
+ * The number of boot ids that a directory keeps. If the boot id that a peer has recorded is older than all of these, the peer
+ * cannot check the directory, and accepts it.
  */
 const BOOT_IDS_MAX = 64;
 /**
- * The interval at which the age is incremented. A copy of the directory that was made since the last increment is not detected.
+ * The interval at which the progress counter is incremented. A copy of the directory that was made since the last increment is
+ * not detected.
  */
-const AGE_INTERVAL_MS = 300_000;
+const COUNTER_INTERVAL_MS = 300_000;
 const FILE_NAME_PATTERN = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
 /** The boot ids of one directory, which the caller has locked. */
@@ -30,7 +31,7 @@ export class BootIds {
   readonly #directory: string;
   /** The boot ids, oldest first. The last is the current one. */
   all: readonly BootId[];
-  /** The time and the last log index when the current boot id was created, or when its age was last incremented. */
+  /** The time and the last log index when the current boot id was created, or when its counter was last incremented. */
   #lastIncrement: { readonly atMs: number; readonly lastIndex: LogIndex } | undefined;
 
   /**
@@ -55,28 +56,32 @@ export class BootIds {
    * Whether the directory still contains the current boot id. Throws StorageError if another process has started on the
    * directory, or if the directory cannot be read.
    */
-  get isPresent(): boolean {
+  get isCurrentIdOnDisk(): boolean {
     const { run } = defined(this.all.at(-1), 'current boot id');
     const bootIdsOnDisk = readBootIds(this.#fs, this.#directory);
     const isSuperseded = bootIdsOnDisk.some((bootId) => bootId.run === run) && bootIdsOnDisk.at(-1)?.run !== run;
     if (!isSuperseded) return bootIdsOnDisk.at(-1)?.run === run;
     throw new StorageError(
-      `Another process has started on "${this.#directory}", whose lock was removed: only one process may write there, so this one stops`,
+      `Another process has started on "${this.#directory}", whose lock was removed. This process stops, because only one process may write to the directory`,
     );
   }
 
-  /** Returns whether {@link incrementAge} should be called now. Call this method in every iteration of the node's event loop. */
-  shouldIncrementAge(nowMs: number, lastIndex: LogIndex): boolean {
+  /**
+   * Returns whether {@link incrementCounter} should be called now. Call this method in every iteration of the node's event loop.
+   */
+  shouldIncrementCounter(nowMs: number, lastIndex: LogIndex): boolean {
     this.#lastIncrement ??= { atMs: nowMs, lastIndex };
-    return nowMs - this.#lastIncrement.atMs >= AGE_INTERVAL_MS && lastIndex > this.#lastIncrement.lastIndex;
+    return nowMs - this.#lastIncrement.atMs >= COUNTER_INTERVAL_MS && lastIndex > this.#lastIncrement.lastIndex;
   }
 
-  /** Increments the age of the current boot id. The age may have changed even if the method throws StorageError. */
-  incrementAge(nowMs: number, lastIndex: LogIndex): void {
+  /**
+   * Increments the progress counter of the current boot id. The counter may have changed even if the method throws StorageError.
+   */
+  incrementCounter(nowMs: number, lastIndex: LogIndex): void {
     const currentBootId = defined(this.all.at(-1), 'current boot id');
-    const agedBootId = { ...currentBootId, age: currentBootId.age + 1 };
-    this.#rename(currentBootId, agedBootId);
-    this.all = [...this.all.slice(0, -1), agedBootId];
+    const updatedBootId = { ...currentBootId, age: currentBootId.age + 1 };
+    this.#rename(currentBootId, updatedBootId);
+    this.all = [...this.all.slice(0, -1), updatedBootId];
     this.#lastIncrement = { atMs: nowMs, lastIndex };
     this.#fs.syncDirectory(this.#directory);
   }

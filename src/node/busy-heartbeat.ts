@@ -14,15 +14,15 @@ import type { Outbox } from './outbox.ts';
 export interface BusyHeartbeatContext {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'raft'>;
-  readonly raft: Pick<Raft, 'keepAlives' | 'step'>;
+  readonly raft: Pick<Raft, 'keepAliveHeartbeats' | 'step'>;
   readonly outbox: Pick<Outbox, 'add' | 'flush'>;
-  /** The time of the current turn. */
+  /** The time at which the current turn (one iteration of the node's event loop) began. */
   readonly nowMs: number;
 }
 
 export class BusyHeartbeat {
   readonly #node: BusyHeartbeatContext;
-  /** The time at which this class last sent heartbeats. */
+  /** The time at which `sendHeartbeats` last sent heartbeats. */
   #lastSentMs = -Infinity;
 
   constructor(node: BusyHeartbeatContext) {
@@ -47,8 +47,8 @@ export class BusyHeartbeat {
   }
 
   /**
-   * Call this after work that may have been long, with the time at which the work began. It tells the core that the followers may
-   * be busy for just as long.
+   * Call this after work that may have been long, with the time at which the work began. It tells the Raft core that the
+   * followers may need the same amount of time for the same work.
    */
   finishWork(startMs: number): void {
     const { env, raft, nowMs: turnMs } = this.#node;

@@ -32,7 +32,7 @@ export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
   const reason = readCorruptionAlarm(fs, directory);
   if (reason === undefined) return;
   throw new CorruptionAlarmError(
-    `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}. To keep their data, save the keys that only this node has ` +
+    `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}. To keep the data of the other nodes, save the keys that only this node has ` +
       `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
       `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`,
   );

@@ -1,6 +1,6 @@
 /**
  * Periodically checks that equal logs have led to equal states on all replicas, like etcd's corruption check. The leader
- * announces the last index of its log, which no node has applied yet, and each node sends the hash of its state at that index to
+ * announces the last index of its log. When a node has applied the entry at that index, it sends the hash of its state to
  * all others. If a majority agrees on a different hash, the node's own data are corrupt.
  */
 import { defined } from '../lib/assert.ts';
@@ -10,7 +10,7 @@ import type { EnvelopeOf } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { majority } from '../raft/quorum.ts';
 
-/** The interval between checks, as long as the log grows. */
+/** The interval between checks. A check is skipped if the log has not grown since the last one. */
 const CHECK_INTERVAL_MS = 10_000;
 
 type CheckMessage = EnvelopeOf<'corruptionCheck'>;

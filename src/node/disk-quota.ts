@@ -31,13 +31,13 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 /** The interval at which waiting writes are retried. */
 const RETRY_MS = 200;
 /** Background work pauses this long before it restarts, because it may need much more space than a write. */
-const PAUSE_MS = 1000;
+const BACKGROUND_PAUSE_MS = 1000;
 /** The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is reached. */
 const WAITING_WRITES_MAX = 4096;
 /**
- * The interval at which the free space is checked. A leader whose disk is full steps down in favour of a follower after a
- * heartbeat or two, if a majority can still write (rule `canOthersFormWriteQuorum`). The interval is short, so that when all
- * disks fill up at once, the followers report their own full disks before that happens.
+ * The interval at which the free space is checked. A leader whose disk is full steps down after a heartbeat or two, if a majority
+ * can still write (rule `canOthersFormWriteQuorum`). If all disks fill up at once, stepping down is useless. The interval is
+ * therefore short, so that the followers report their own full disks first.
  */
 const SPACE_CHECK_INTERVAL_MS = 50;
 const DIRECTORY_CHECK_INTERVAL_MS = 500;
@@ -52,15 +52,18 @@ const RESERVE_BYTES = 4 * 2 ** 20;
  */
 const WARNING_BYTES = 16 * 2 ** 20;
 const WARNING_RATIO = 1 / 4;
-/** Only whole log segments can be deleted, so a small disk is divided into several small segments, down to a minimum size. */
+/**
+ * Space can be freed only by deleting whole log segments. The segment size is therefore limited so that `SEGMENTS_MIN` segments
+ * fit in the spare space, but the limit is never below `SEGMENT_BYTES_MIN`.
+ */
 const SEGMENTS_MIN = 8;
 const SEGMENT_BYTES_MIN = 2 ** 20;
 
 /** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
-export type WriteObstacle = ExhaustedResource | 'directory';
+export type WriteBlockReason = ExhaustedResource | 'directory';
 
-export const OBSTACLE_TEXTS: Readonly<
-  Record<WriteObstacle, { readonly description: string; readonly remedy: string }>
+export const BLOCK_REASON_TEXTS: Readonly<
+  Record<WriteBlockReason, { readonly description: string; readonly remedy: string }>
 > = {
   space: { description: 'the disk is full', remedy: 'make room' },
   descriptors: {
@@ -97,9 +100,9 @@ export class DiskQuota {
   readonly #node: DiskQuotaContext;
   #waitingWrites: Write[] = [];
   #retryAtMs = Infinity;
-  #resumeAtMs = Infinity;
+  #backgroundResumeAtMs = Infinity;
   /** The reason why the waiting writes cannot be written. */
-  #obstacle: WriteObstacle = 'space';
+  #waitReason: WriteBlockReason = 'space';
   /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
   #exhaustedResource: ExhaustedResource | undefined;
   #isSpaceLow = false;
@@ -134,8 +137,8 @@ export class DiskQuota {
   }
 
   /** The reason why client writes are rejected, or undefined if they are accepted. */
-  get writeObstacle(): WriteObstacle | undefined {
-    if (this.isWriteBlocked) return this.#obstacle;
+  get writeBlockReason(): WriteBlockReason | undefined {
+    if (this.isWriteBlocked) return this.#waitReason;
     return this.#isSpaceLow ? 'space' : undefined;
   }
 
@@ -146,16 +149,16 @@ export class DiskQuota {
     const isGone = this.#isDirectoryGone();
     if (isGone === this.#isDirectoryMissing) return;
     this.#isDirectoryMissing = isGone;
-    this.#obstacle = 'directory';
-    const { description, remedy } = OBSTACLE_TEXTS.directory;
-    if (isGone) this.#logEvent(`${description}: it acknowledges nothing more, and serves reads; ${remedy}`);
+    this.#waitReason = 'directory';
+    const { description, remedy } = BLOCK_REASON_TEXTS.directory;
+    if (isGone) this.#logEvent(`${description}: it no longer acknowledges writes, but still serves reads; ${remedy}`);
     else this.#logEvent('has its data directory again');
   }
 
   #isDirectoryGone(): boolean {
     const { handshakes, logStore } = this.#node;
     try {
-      return !handshakes.bootIds.isPresent || !logStore.isInPlace;
+      return !handshakes.bootIds.isCurrentIdOnDisk || !logStore.isInPlace;
     } catch (error) {
       const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
@@ -173,14 +176,14 @@ export class DiskQuota {
     if (reserveBytes === 0) return;
     this.spareBytes =
       this.freeBytes - reserveBytes - snapshotter.neededBytes - checkpoints.estimateMergeBytes(machine.store);
-    // Writes resume only when `reserveBytes` are spare on top of the reserve. Without this hysteresis, the next write would stop
+    // Writes resume only when the spare space has grown to `reserveBytes`. Without this hysteresis, the next write would stop
     // them again.
     const isLow = this.spareBytes < (this.#isSpaceLow ? reserveBytes : 0);
     if (isLow === this.#isSpaceLow) return;
     this.#isSpaceLow = isLow;
     if (isLow)
       this.#logEvent(
-        `refuses writes, ${this.describe('space')}: the rest is kept for its next snapshot and for elections; free some space`,
+        `refuses writes, ${this.describe('space')}: the remaining space is reserved for its next snapshot and for elections; free some space`,
         { kind: 'diskSpace', isLow: true },
       );
     else this.#logEvent('has free disk space again', { kind: 'diskSpace', isLow: false });
@@ -190,16 +193,16 @@ export class DiskQuota {
    * Whether an accepted snapshot is waiting to be installed. Until it is installed, no later entry is applied and no checkpoint
    * is written.
    */
-  get isInstalling(): boolean {
+  get hasPendingSnapshotInstall(): boolean {
     return this.#waitingWrites.some(({ snapshot }) => snapshot !== undefined);
   }
 
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
     if (this.failureReason !== undefined) return 'failed';
-    const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
-    if (writeObstacle === undefined) return 'ok';
-    return writeObstacle === 'space' ? 'full' : 'short';
+    const reason = this.writeBlockReason ?? this.#exhaustedResource;
+    if (reason === undefined) return 'ok';
+    return reason === 'space' ? 'full' : 'short';
   }
 
   /**
@@ -207,18 +210,18 @@ export class DiskQuota {
    */
   get problem(): string | undefined {
     if (this.failureReason !== undefined) return undefined;
-    const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
-    if (writeObstacle !== undefined)
-      return `It cannot complete its writes, ${this.describe(writeObstacle)}: ${OBSTACLE_TEXTS[writeObstacle].remedy}`;
+    const reason = this.writeBlockReason ?? this.#exhaustedResource;
+    if (reason !== undefined)
+      return `It cannot complete its writes, ${this.describe(reason)}: ${BLOCK_REASON_TEXTS[reason].remedy}`;
     const { options, machine } = this.#node;
     if (this.spareBytes >= WARNING_BYTES + machine.store.bytes * WARNING_RATIO) return undefined;
     return `Its disk is nearly full: "${options.directory}" has ${formatMebibytes(this.freeBytes)} left, and ${formatMebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
   }
 
-  /** Describes an obstacle. For a lack of space, the text includes the directory and its free bytes. */
-  describe(writeObstacle: WriteObstacle): string {
-    const { description } = OBSTACLE_TEXTS[writeObstacle];
-    if (writeObstacle !== 'space') return description;
+  /** Describes why writes are blocked. For a lack of space, the text includes the directory and its free bytes. */
+  describe(reason: WriteBlockReason): string {
+    const { description } = BLOCK_REASON_TEXTS[reason];
+    if (reason !== 'space') return description;
     return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left)`;
   }
 
@@ -227,17 +230,17 @@ export class DiskQuota {
     this.failureReason ??= reason;
     this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
-    this.#resumeAtMs = Infinity;
+    this.#backgroundResumeAtMs = Infinity;
   }
 
   /** Whether background work must wait, because it was aborted recently or the directory is gone. */
-  get isPaused(): boolean {
-    return this.#isDirectoryMissing || this.#resumeAtMs < Infinity;
+  get isBackgroundWorkPaused(): boolean {
+    return this.#isDirectoryMissing || this.#backgroundResumeAtMs < Infinity;
   }
 
   /** The time at which {@link retry} or paused background work is due. */
   get deadlineMs(): number {
-    return Math.min(this.#retryAtMs, this.#resumeAtMs);
+    return Math.min(this.#retryAtMs, this.#backgroundResumeAtMs);
   }
 
   /**
@@ -249,17 +252,17 @@ export class DiskQuota {
   write(write: Write, nowMs: number): boolean {
     if (this.#waitingWrites.length === 0 && this.#tryWrite([write], nowMs)) return true;
     if (!this.isWriteBlocked) {
-      const { description, remedy } = OBSTACLE_TEXTS[this.#obstacle];
+      const { description, remedy } = BLOCK_REASON_TEXTS[this.#waitReason];
       this.#logEvent(
-        `cannot write, ${description}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
-        this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: true } : undefined,
+        `cannot write, ${description}: it still serves reads, but acknowledges no writes for now; ${remedy}`,
+        this.#waitReason === 'space' ? { kind: 'diskSpace', isLow: true } : undefined,
       );
     }
     // A waiting write that holds only a hard state is dropped, because the new write supersedes it.
     const { append, snapshot, lostLog } = this.#waitingWrites.at(-1) ?? {};
     if ((append ?? snapshot ?? lostLog) === undefined) this.#waitingWrites.pop();
     if (this.#waitingWrites.length >= WAITING_WRITES_MAX)
-      throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].description}`);
+      throw new StorageError(`Too many writes are waiting: ${BLOCK_REASON_TEXTS[this.#waitReason].description}`);
     this.#waitingWrites.push(write);
     this.#reportExhaustion(nowMs);
     return false;
@@ -273,7 +276,7 @@ export class DiskQuota {
     this.#checkDirectory(nowMs);
     const seq = this.#retryWaitingWrites(nowMs);
     this.#checkSpace(nowMs);
-    if (seq !== undefined || this.#hasReportedExhaustion !== (this.writeObstacle !== undefined))
+    if (seq !== undefined || this.#hasReportedExhaustion !== (this.writeBlockReason !== undefined))
       this.#reportExhaustion(nowMs);
     if (seq !== undefined) this.reportPersisted(seq);
   }
@@ -287,13 +290,13 @@ export class DiskQuota {
   }
 
   #reportExhaustion(nowMs: number): void {
-    this.#hasReportedExhaustion = this.writeObstacle !== undefined;
+    this.#hasReportedExhaustion = this.writeBlockReason !== undefined;
     this.#node.raft.step(nowMs, { kind: 'exhaustion', isExhausted: this.#hasReportedExhaustion });
   }
 
   /** @returns the sequence number of the newest write that became durable, or undefined if none did */
   #retryWaitingWrites(nowMs: number): number | undefined {
-    if (nowMs >= this.#resumeAtMs) this.#resumeAtMs = Infinity;
+    if (nowMs >= this.#backgroundResumeAtMs) this.#backgroundResumeAtMs = Infinity;
     if (nowMs < this.#retryAtMs) return undefined;
     const lastWrite = this.#waitingWrites.at(-1);
     if (lastWrite === undefined || !this.#tryWrite(this.#waitingWrites, nowMs)) return undefined;
@@ -301,7 +304,7 @@ export class DiskQuota {
     this.#retryAtMs = Infinity;
     this.#logEvent(
       'can write again: the waiting writes are on disk',
-      this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: false } : undefined,
+      this.#waitReason === 'space' ? { kind: 'diskSpace', isLow: false } : undefined,
     );
     return lastWrite.seq;
   }
@@ -313,7 +316,7 @@ export class DiskQuota {
   }
 
   /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
-  #isObstacle(error: unknown): error is StorageError {
+  #isRetryableError(error: unknown): error is StorageError {
     if (this.isResourceExhausted(error)) return true;
     if (!(error instanceof StorageError) || this.#node.logStore.hasFailed) return false;
     this.#nextDirectoryCheckMs = -Infinity;
@@ -326,7 +329,7 @@ export class DiskQuota {
     try {
       work();
     } catch (error) {
-      if (!this.#isObstacle(error)) throw error;
+      if (!this.#isRetryableError(error)) throw error;
     }
   }
 
@@ -336,8 +339,8 @@ export class DiskQuota {
       work();
       return true;
     } catch (error) {
-      if (!this.#isObstacle(error)) throw error;
-      this.#resumeAtMs = this.#node.nowMs + PAUSE_MS;
+      if (!this.#isRetryableError(error)) throw error;
+      this.#backgroundResumeAtMs = this.#node.nowMs + BACKGROUND_PAUSE_MS;
       if (this.#exhaustedResource === undefined)
         this.#logEvent(`gives up ${workName} and tries again later: ${getErrorMessage(error)}`);
       this.#exhaustedResource = getExhaustedResource(error);
@@ -346,7 +349,7 @@ export class DiskQuota {
   }
 
   /** Records that background work has succeeded again. */
-  markResumed(): void {
+  recordBackgroundSuccess(): void {
     this.#exhaustedResource = undefined;
   }
 
@@ -366,9 +369,9 @@ export class DiskQuota {
         logStore.write(write, Math.max(SEGMENT_BYTES_MIN, this.spareBytes / SEGMENTS_MIN));
       }
     } catch (error) {
-      if (error instanceof IncompleteFileChangeError || !this.#isObstacle(error)) throw error;
+      if (error instanceof IncompleteFileChangeError || !this.#isRetryableError(error)) throw error;
       this.#retryAtMs = nowMs + RETRY_MS;
-      this.#obstacle = getExhaustedResource(error) ?? 'directory';
+      this.#waitReason = getExhaustedResource(error) ?? 'directory';
       return false;
     }
     const startMs = env.nowMs();

@@ -28,14 +28,14 @@ export interface NodeEnv {
   readonly wake: () => void;
   /** Sends all replies so far. The node calls it before the thread blocks in a sync. */
   readonly flushReplies: () => void;
-  /** Called within a turn when the peers of this node have changed. It must not call back into the node. */
-  readonly onContactsChanged?: (contacts: readonly Contact[]) => void;
+  /** Called within a turn when the set of peers has changed. It must not call back into the node. */
+  readonly onPeerEndpointsChanged?: (endpoints: readonly PeerEndpoint[]) => void;
   /** Returns one sentence for each current problem of the environment, such as an unreachable peer or an expiring certificate. */
   readonly listProblems?: () => readonly string[];
 }
 
 /** The id and address of another member, to which this node connects. */
-export interface Contact {
+export interface PeerEndpoint {
   readonly id: NodeId;
   /** The member's address in the configuration in the log. It is empty if the configuration has none. */
   readonly address: string;
@@ -57,7 +57,8 @@ export interface NodeOptions {
    * Whether a request to add a member must give an address (`needed`), must not give one (`none`), or may do either (`any`, the
    * default).
    */
-  readonly memberAddresses?: 'needed' | 'none' | 'any';
+  readonly memberAddressPolicy?: 'needed' | 'none' | 'any';
+  /** The name of the cluster. A peer that presents another name is rejected. */
   readonly cluster: string;
   /** The id of the data directory. A wiped directory gets a new id. */
   readonly incarnation: string;
@@ -71,11 +72,11 @@ export interface NodeOptions {
    * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is connected, instead
    * of after an election timeout. Default false.
    */
-  readonly shouldElectAtOnce?: boolean;
+  readonly shouldCampaignOnBootstrap?: boolean;
   /**
-   * How long a sole voter with an empty log waits before it elects itself. The node may be an initial member that has lost its
-   * data, so members that were added later need time to connect and reject the node. The wait starts again when a peer reconnects
-   * after a rejection. Default 0.
+   * How long a sole voter with an empty log waits before it elects itself. Such a node may have lost its data after the cluster
+   * has grown. The wait gives the other members time to connect and reject the node, so that it does not start a second cluster.
+   * The wait starts again when a peer reconnects after a rejection. Default 0.
    */
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
@@ -91,7 +92,7 @@ export interface NodeOptions {
    * Default 100,000.
    */
   readonly historyRevisions?: number;
-  /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
+  /** A fixed size limit of the history. By default the limit depends on the size of the data and the free space. */
   readonly historyBytesMax?: number;
   readonly segmentBytesMax?: number;
   /**

@@ -4,8 +4,8 @@ import type { Event, Role, VoteRejection } from '../raft/messages.ts';
 import type { RoleCause } from '../raft/role-cause.ts';
 
 /**
- * Level 0 has user actions. Level 1 has roles, terms and crashes. Level 2 has commits and truncations. Level 3 has pre-votes,
- * rejections and dropped messages.
+ * The verbosity level of an event. Level 0 is for user actions, level 1 for role changes, term changes and crashes, level 2 for
+ * commits and truncations, and level 3 for pre-votes, rejections and dropped messages.
  */
 export type EventLevel = 0 | 1 | 2 | 3;
 
@@ -28,7 +28,10 @@ export type NodeEventDetail =
       readonly isPreVote: boolean;
       readonly rejection: VoteRejection | undefined;
     }
-  /** A pre-vote timed out with only these `votes`. `needed` is the size of each majority (two in a joint configuration). */
+  /**
+   * A pre-vote has timed out. `votes` lists the nodes that granted it. `needed` holds the required number of votes, and has two
+   * elements in a joint configuration.
+   */
   | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
   /** The leader has advanced its commit index. */
   | { readonly kind: 'commit'; readonly index: number }

@@ -1,5 +1,5 @@
 /**
- * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same engine,
+ * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same storage engine,
  * and still has the newest state of its own data directory. A member that runs on a wiped directory, or on an old copy, has lost
  * its votes and acknowledgements. If such a member counted towards majorities under its old identity, committed entries could be
  * lost. It is therefore rejected until it is removed and added again.
@@ -24,7 +24,7 @@ type Rejection = EnvelopeOf<'rejection'>;
 
 /** The maximum number of non-members that are tracked. A new one replaces the oldest. */
 const NON_MEMBERS_MAX = 64;
-/** Hellos to a peer that does not respond back off from the heartbeat interval up to this interval. */
+/** While a peer does not respond, the interval between hellos doubles, from the heartbeat interval up to this limit. */
 const HELLO_INTERVAL_MS_MAX = 200;
 /** The interval between hellos to a peer that is rejected, or that skips the handshake. */
 const REJECTED_HELLO_INTERVAL_MS = 1000;
@@ -34,7 +34,10 @@ const HELLO_ATTEMPTS_MAX = 16;
 const JOIN_REMEDY =
   'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
 
-/** A duplicate process that has not connected for this long is assumed to be gone. */
+/**
+ * A duplicate is a second process that uses the id of a running peer. It is assumed to be gone if it has not connected for this
+ * long.
+ */
 const DUPLICATE_TIMEOUT_MS = 10_000;
 
 interface Peer {
@@ -55,15 +58,15 @@ interface Peer {
   helloIntervalMs: number;
   helloAttempts: number;
   /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
-  rejectReason: string;
-  /** The last `rejectReason` that was logged. Each reason is logged once, however often the connection breaks. */
-  loggedRejectReason: string;
+  sentRejectionReason: string;
+  /** The last `sentRejectionReason` that was logged. Each reason is logged once, however often the connection breaks. */
+  loggedSentRejectionReason: string;
   /** The message with which the peer has rejected this node. */
   receivedRejection: Rejection | undefined;
   /** The last logged reason with which the peer has rejected this node. */
-  loggedReceivedReason: string;
+  loggedReceivedRejectionReason: string;
   /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
-  alarmReason: string;
+  failureReason: string;
   /** The time at which a duplicate process last connected as this peer. */
   lastDuplicateMs: number;
 }
@@ -72,7 +75,8 @@ export interface HelloResult {
   /** The rejection to send, or undefined if nothing is wrong. */
   readonly rejection: Rejection | undefined;
   /**
-   * Whether the peer's messages are accepted. A removed member is accepted, but also gets a rejection that reports its removal.
+   * Whether the peer's messages are accepted. Messages from a removed member are accepted, but the member also gets a rejection
+   * that tells it of its removal.
    */
   readonly isAccepted: boolean;
   /** Whether the rejection is new, and should be logged. */
@@ -159,8 +163,8 @@ export class Handshakes {
   }
 
   /**
-   * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake still valid,
-   * so if hellos to it have stopped, one more is scheduled.
+   * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake still valid.
+   * If this node has used up its hello attempts, it therefore schedules one more hello.
    */
   onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
@@ -192,8 +196,8 @@ export class Handshakes {
 
   /**
    * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two nodes vote for each
-   * other. Otherwise the peer may have accepted only a late hello from an earlier boot. That hello may describe a directory that
-   * is gone, and the new directory does not contain the votes of the old one (§5.2).
+   * other. Otherwise the peer may have accepted only a delayed hello from an earlier boot, and this node's directory may have
+   * been wiped since. This node could then vote twice in one term (§5.2).
    */
   knowsOurBootId(id: NodeId): boolean {
     return this.#peers.get(id)?.knowsOurBootId ?? false;
@@ -217,7 +221,7 @@ export class Handshakes {
     for (const [id, peer] of this.#peers) {
       if (!needsHello(peer) || peer.nextHelloMs > nowMs) continue;
       duePeers.push(id);
-      peer.nextHelloMs = nowMs + (peer.rejectReason === '' ? peer.helloIntervalMs : REJECTED_HELLO_INTERVAL_MS);
+      peer.nextHelloMs = nowMs + (peer.sentRejectionReason === '' ? peer.helloIntervalMs : REJECTED_HELLO_INTERVAL_MS);
       peer.helloIntervalMs = Math.min(2 * peer.helloIntervalMs, HELLO_INTERVAL_MS_MAX);
       peer.helloAttempts += 1;
     }
@@ -244,9 +248,9 @@ export class Handshakes {
 
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
-    const peerProblems = [...this.#peers].flatMap(([id, { alarmReason, lastDuplicateMs }]) => [
+    const peerProblems = [...this.#peers].flatMap(([id, { failureReason, lastDuplicateMs }]) => [
       ...this.#describeRejections(id),
-      ...(alarmReason === '' ? [] : [`n${id} has stopped: ${alarmReason}`]),
+      ...(failureReason === '' ? [] : [`n${id} has stopped: ${failureReason}`]),
       ...(nowMs - lastDuplicateMs < DUPLICATE_TIMEOUT_MS
         ? [`It refuses a second n${id}: ${describeDuplicate(id)}`]
         : []),
@@ -264,7 +268,7 @@ export class Handshakes {
     if (wipedVoters.length === 0 || voters.length - wipedVoters.length >= majority(voters.length)) return [];
     return [
       `Too many voters have lost their data, so members cannot be changed: start ${formatNodeNames(wipedVoters)} on their old directories; if ` +
-        `those are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
+        `those directories are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
     ];
   }
 
@@ -272,7 +276,7 @@ export class Handshakes {
    * Describes the first rejection between this node and a member, in either direction. It is undefined if there is none. A node
    * that knows no members yet considers all peers.
    */
-  get anyRejectionText(): string | undefined {
+  get firstRejectionText(): string | undefined {
     const { members } = this;
     return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) => this.#describeRejections(id))[0];
   }
@@ -290,9 +294,9 @@ export class Handshakes {
 
   /** Returns the reason why this node rejects a peer, or undefined if it does not. */
   getRejectReason(id: NodeId): string | undefined {
-    const { isAccepted, rejectReason = '' } = this.#peers.get(id) ?? {};
-    // An accepted peer with a rejection is a removed member, which is not a problem.
-    return rejectReason === '' || isAccepted === true ? undefined : rejectReason;
+    const { isAccepted, sentRejectionReason = '' } = this.#peers.get(id) ?? {};
+    // If a peer is accepted despite a rejection reason, it is a removed member, which is not reported as a problem.
+    return sentRejectionReason === '' || isAccepted === true ? undefined : sentRejectionReason;
   }
 
   /**
@@ -311,13 +315,13 @@ export class Handshakes {
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
       peer.knowsOurBootId ||= peer.hasAcceptedOurHello;
-      if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedReason = '';
+      if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedRejectionReason = '';
       peer.hello = hello;
     }
     const reason = rejectionReason ?? this.#describeRemoval(from, peer, hello);
-    const isNew = reason !== undefined && reason !== peer.loggedRejectReason;
-    peer.rejectReason = reason ?? '';
-    peer.loggedRejectReason = peer.rejectReason;
+    const isNew = reason !== undefined && reason !== peer.loggedSentRejectionReason;
+    peer.sentRejectionReason = reason ?? '';
+    peer.loggedSentRejectionReason = peer.sentRejectionReason;
     const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
     return { rejection, isAccepted, isNew };
   }
@@ -325,8 +329,8 @@ export class Handshakes {
   /** Records that a peer has stopped permanently. Returns false if this was already known. */
   recordAlarm(from: NodeId, reason: string): boolean {
     const peer = this.#peers.get(from);
-    if (peer === undefined || peer.alarmReason === reason) return false;
-    peer.alarmReason = reason;
+    if (peer === undefined || peer.failureReason === reason) return false;
+    peer.failureReason = reason;
     return true;
   }
 
@@ -349,9 +353,9 @@ export class Handshakes {
     const peer = this.#peers.get(from);
     const isCurrent = rejection.runId === this.#options.runId && rejection.configIndex >= this.#configIndex;
     if (peer === undefined || !isCurrent) return false;
-    const isNew = peer.loggedReceivedReason !== rejection.reason;
+    const isNew = peer.loggedReceivedRejectionReason !== rejection.reason;
     peer.receivedRejection = rejection;
-    peer.loggedReceivedReason = rejection.reason;
+    peer.loggedReceivedRejectionReason = rejection.reason;
     return isNew;
   }
 
@@ -387,7 +391,7 @@ export class Handshakes {
       hello.initialMembers.length > 0 &&
       !areIdsEqual(initialMembers, hello.initialMembers);
     if (hasOtherInitialMembers)
-      return `n${from} was started as one of ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
+      return `n${from} was started with the initial members ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
     // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the peer's
@@ -402,10 +406,10 @@ export class Handshakes {
     const isWiped =
       peer.addedAtIndex === 0 ? !hello.initialMembers.includes(from) : hello.addedAtIndex < peer.addedAtIndex;
     if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
-    // The member may have been removed and added again, and the hello may describe its directory from before that: either the
-    // hello is late, or the old node is back with all its data. The former directory is accepted but not recorded, since the
-    // member may still connect with its new directory. A new directory can be told apart because it has neither `addedAtIndex`
-    // nor `initialMembers`.
+    // The member was removed and added again, and this hello describes its former directory. Either the hello was delayed, or the
+    // old node has come back with all its data. The hello is accepted, but the directory is not recorded, because the member may
+    // still connect with its new directory. A new directory is recognized by its `addedAtIndex` of 0 and its empty
+    // `initialMembers`.
     const isFormerDirectory =
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
@@ -415,7 +419,7 @@ export class Handshakes {
     else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
     else if (recordedDirectory.run !== bootId.run || recordedDirectory.age !== bootId.age)
       this.#peerStore.updateBootId(from, presentedDirectory);
-    if (recordedDirectory?.run !== bootId.run) peer.alarmReason = '';
+    if (recordedDirectory?.run !== bootId.run) peer.failureReason = '';
     return undefined;
   }
 
@@ -444,8 +448,8 @@ export class Handshakes {
 
   #describeOutdated(id: NodeId): string {
     return (
-      `n${id} runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ` +
-      `stop it, and if there is no newer one, ${this.#describeRemedy(id)}`
+      `n${id} runs on an old copy of its data directory, or two processes use its id. An old copy lacks its latest votes and acknowledgements: ` +
+      `stop it, and if there is no newer copy, ${this.#describeRemedy(id)}`
     );
   }
 
@@ -486,11 +490,11 @@ export class Handshakes {
       nextHelloMs: -Infinity,
       helloIntervalMs: this.#options.heartbeatMs,
       helloAttempts: 0,
-      rejectReason: '',
-      loggedRejectReason: previousPeer?.loggedRejectReason ?? '',
+      sentRejectionReason: '',
+      loggedSentRejectionReason: previousPeer?.loggedSentRejectionReason ?? '',
       receivedRejection: undefined,
-      loggedReceivedReason: previousPeer?.loggedReceivedReason ?? '',
-      alarmReason: previousPeer?.alarmReason ?? '',
+      loggedReceivedRejectionReason: previousPeer?.loggedReceivedRejectionReason ?? '',
+      failureReason: previousPeer?.failureReason ?? '',
       lastDuplicateMs: previousPeer?.lastDuplicateMs ?? -Infinity,
     };
     this.#peers.delete(id);
@@ -517,7 +521,7 @@ function formatRejection(id: NodeId, { reason }: Rejection): string {
 }
 
 function describeDuplicate(id: NodeId): string {
-  return `n${id} runs twice: stop the one on a copy of the data directory, or give it an id of its own`;
+  return `n${id} is used by two processes. Stop the one that has a copy of the data directory, or give it an id of its own`;
 }
 
 function needsHello({ isAccepted, hasAcceptedOurHello, addedAtIndex, helloAttempts }: Peer): boolean {

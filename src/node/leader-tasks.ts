@@ -1,5 +1,5 @@
 /**
- * Proposes the commands that a leader issues by itself: revoking expired leases, logging the lease clock (the replicated time
+ * Proposes the commands that a leader issues by itself: revoking expired leases, checkpointing the lease clock (the replicated time
  * against which leases expire), and compacting old revisions. The caller passes in the time. When the node loses leadership, it
  * discards all of this state except the lease clock, since the next leader derives the due commands from the replicated state.
  */
@@ -19,8 +19,8 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 export const HISTORY_REVISIONS = 100_000;
 /**
  * The history may grow to `HISTORY_BYTES_MAX`, or to `HISTORY_RATIO_MAX` times the size of the data if that is more. Beyond that,
- * half of the history is compacted. Unless the engine is `lsm`, the history is in memory, so the limit is just enough for
- * {@link HISTORY_REVISIONS} small values.
+ * half of the history is compacted. The limit is low because all engines except `lsm` keep the history in memory. It is just
+ * enough for {@link HISTORY_REVISIONS} small values.
  */
 const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
@@ -40,7 +40,7 @@ export interface LeaderTasksContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'canWrite' | 'writeObstacle' | 'spareBytes'>;
+  readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -84,7 +84,7 @@ export class LeaderTasks {
     // The last entry in a leader's log is from its own term.
     const term = raft.isLeader ? raft.log.last.term : undefined;
     const leaderTerm = raft.log.term(machine.applied) === term ? term : undefined;
-    // This runs even if nothing can be written, because this node must know when another node leads and runs the lease clock.
+    // Leadership is tracked even while the disk is not writable, so that a deposed leader stops advancing the lease clock.
     if (leaderTerm !== this.#leaderTerm) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.syncToCheckpoint(nowMs);
     if (leaderTerm === undefined || !quota.canWrite) return false;
@@ -100,8 +100,8 @@ export class LeaderTasks {
   }
 
   /**
-   * Proposes the lease clock before this node stops. Returns whether anything was proposed, which is the case only on a leader
-   * that has leases.
+   * Proposes a checkpoint of the lease clock before this node stops. Returns whether anything was proposed, which is the case
+   * only on a leader that has leases.
    */
   proposeFinalLeaseClock(nowMs: number): boolean {
     const { raft, machine, quota } = this.#node;
@@ -170,8 +170,8 @@ export class LeaderTasks {
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
     if (bytesMax === 0) return revision;
     const middleRevision = Math.ceil((compactedRevision + revision) / 2);
-    // If a few values are large, half of the revisions may contain hardly any bytes, so the engine is asked up to which revision
-    // a compaction frees enough. The result is incremented, because a compaction keeps the changes at its own revision.
+    // If a few values are large, compacting half of the revisions may free hardly any bytes. The engine therefore computes the
+    // revision that frees enough. That revision is incremented, because a compaction keeps the changes at its own revision.
     const neededRevision = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
     return Math.min(revision, Math.max(middleRevision, neededRevision));
   }
@@ -180,7 +180,7 @@ export class LeaderTasks {
   get #historyBytesMax(): number {
     const { machine, options, raft, quota } = this.#node;
     if (options.historyBytesMax !== undefined) return options.historyBytesMax;
-    if (raft.lacksWriteQuorum && (quota.writeObstacle ?? 'space') === 'space') return 0;
+    if (raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, bytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
     const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
@@ -196,7 +196,7 @@ export class LeaderTasks {
       this.#revokingLeaseIds.add(operation.id);
       this.#leaseIdByProposal.set(proposal.id, operation.id);
     }
-    // Every command except the lease clock frees space.
+    // Every command except a checkpoint of the lease clock frees space.
     return operation.kind === 'leaseClock' ? proposal : { ...proposal, freesSpace: true };
   }
 }

@@ -54,10 +54,10 @@ interface LossFile extends LossRecord {
 }
 
 export interface OpenedLog extends OpenWalResult {
-  /** The loss is undefined if nothing was lost, or after {@link removeLossRecord}. */
+  /** The record of the lost entries. It is undefined if nothing was lost, or after {@link removeLossRecord}. */
   readonly loss: LossRecord | undefined;
   /** The reason why the log was truncated at this start, or undefined if it was not. */
-  readonly damage: string | undefined;
+  readonly damageReason: string | undefined;
 }
 
 export interface LogOptions {
@@ -83,7 +83,7 @@ export function openLog(options: LogOptions): OpenedLog {
   let lossRecord = readLossFile(fs, directory);
   if (lossRecord?.truncateAt !== undefined) lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncateAt);
   try {
-    return { ...Wal.open(walOptions), loss: lossRecord, damage: undefined };
+    return { ...Wal.open(walOptions), loss: lossRecord, damageReason: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
     const walDamage = findDamage(fs, walOptions.directory);
@@ -92,7 +92,7 @@ export function openLog(options: LogOptions): OpenedLog {
       throw error;
     writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.truncationPoint });
     lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
-    return { ...Wal.open(walOptions), loss: lossRecord, damage: getErrorMessage(error) };
+    return { ...Wal.open(walOptions), loss: lossRecord, damageReason: getErrorMessage(error) };
   }
 }
 
@@ -100,7 +100,7 @@ export function openLog(options: LogOptions): OpenedLog {
  * Moves the whole log to `damaged/` because the checkpoint that precedes the log is lost, and records the last vote and the end
  * of the log.
  *
- * @param onBegin is called before anything is changed
+ * @param onBegin a callback that runs before anything is changed
  * @returns false if peers could not restore the log, in which case nothing has changed
  * @throws CorruptionError if the end of the log is unknown
  */
@@ -156,8 +156,8 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
 }
 
 /**
- * Determines the lost part of the log, which ends with the newest append after the damage. If there is no such append, the end is
- * unknown. The result also covers any earlier loss that has not been restored yet.
+ * Determines how far the log reached before it was damaged, from the newest append among the intact records after the damage. If
+ * there is no such append, the end is unknown. The result also covers any earlier loss that has not been restored yet.
  */
 function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(recordsAfter);
@@ -165,7 +165,7 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
   if (records === undefined || lastRecord === undefined) return undefined;
   let end: LogPosition = { index: Infinity, term: 0 };
   for (const record of records) {
-    if (record.kind === 'restart') end = record.keepLog ? end : record.base;
+    if (record.kind === 'base') end = record.keepLog ? end : record.base;
     else if (record.entries !== undefined) end = record.entries.at(-1) ?? { index: record.after, term: 0 };
   }
   const { term, vote } = lastRecord.hardState;
@@ -173,8 +173,8 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
 }
 
 /**
- * Returns the last index of an earlier loss, or 0 if a log that ends at `lastPosition` has restored the lost entries. This check
- * is needed because the record of a restored loss stays on disk until the next start.
+ * Returns the last index of an earlier loss, or 0 if the log, which ends at `lastPosition`, has regained the lost entries. This
+ * check is needed because the loss record stays on disk until the next start.
  */
 function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
   return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lostLog, lastPosition)

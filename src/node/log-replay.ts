@@ -2,8 +2,8 @@
  * Replays the records of the write-ahead log into a Raft log. Their payloads (integers are u64 little-endian):
  *
  *   type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
- *   type 2  restart  term | vote | commit | base index | base term | keepLog u8
- *                    The log restarts after `base`, the position just before its first entry. Every new segment also begins
+ *   type 2  base     term | vote | commit | base index | base term | keepLog u8
+ *                    Resets the log to begin after the position `base`, unless `keepLog` is set. Every new segment also begins
  *                    with this record, with `keepLog` set, so that older segments can be deleted. Replay ignores `commit` here:
  *                    it belongs to the write in the next record, whose entries may be missing after a crash.
  */
@@ -15,8 +15,8 @@ import type { WalRecord } from '../storage/wal/segment.ts';
 
 /** The type of a record that holds one write of the Raft core. */
 export const WRITE_RECORD = 1;
-/** The type of a record after which the log restarts, or continues in a new segment. */
-export const RESTART_RECORD = 2;
+/** The type of a record that sets the base of the log, which is the position just before its first entry. */
+export const BASE_RECORD = 2;
 
 const hardStateSchema: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
@@ -25,8 +25,8 @@ const WRITE_HEADER_CODEC = createCodec(
   struct({ hardState: hardStateSchema, hasAppend: bool, after: integer }),
 );
 const WRITE_HEADER_BYTES = 33;
-const RESTART_CODEC = createCodec(
-  'restart',
+const BASE_CODEC = createCodec(
+  'base',
   struct({ hardState: hardStateSchema, base: struct({ index: integer, term: integer }), keepLog: bool }),
 );
 
@@ -35,8 +35,8 @@ export function encodeWrite(hardState: HardState, append: Write['append']): read
   return [WRITE_HEADER_CODEC.encode(header), encodeEntries(append?.entries ?? [])];
 }
 
-export function encodeRestart(record: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
-  return RESTART_CODEC.encode(record);
+export function encodeBase(record: Omit<Extract<LogRecord, { kind: 'base' }>, 'kind'>): Uint8Array {
+  return BASE_CODEC.encode(record);
 }
 
 /** A decoded record. A write without `entries` has only the hard state. */
@@ -49,7 +49,7 @@ export type LogRecord =
     }
   /** If `keepLog` is set, the earlier entries stay in the log. */
   | {
-      readonly kind: 'restart';
+      readonly kind: 'base';
       readonly hardState: HardState;
       readonly base: LogPosition;
       readonly keepLog: boolean;
@@ -74,9 +74,9 @@ export function getLastIndex(replay: ReplayedLog): LogIndex {
 
 /** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
-  if (type === RESTART_RECORD) {
-    const restartRecord = RESTART_CODEC.decodeIfValid(payload);
-    if (restartRecord !== undefined) return { kind: 'restart', ...restartRecord };
+  if (type === BASE_RECORD) {
+    const baseRecord = BASE_CODEC.decodeIfValid(payload);
+    if (baseRecord !== undefined) return { kind: 'base', ...baseRecord };
   }
   const header =
     type === WRITE_RECORD ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
@@ -100,9 +100,9 @@ export function replayRecord(
   record: LogRecord,
   computeLogEnd: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex = (writtenIndex) => writtenIndex,
 ): string | undefined {
-  if (record.kind === 'restart') {
+  if (record.kind === 'base') {
     replay.hardState = { ...record.hardState, commit: replay.hardState.commit };
-    restartLog(replay, record.base, record.keepLog);
+    replayBaseRecord(replay, record.base, record.keepLog);
     return undefined;
   }
   replay.hardState = record.hardState;
@@ -153,8 +153,8 @@ export function replayAll(
   return { replay, lastIndexBySegment };
 }
 
-/** Replays a restart record. If `keepLog` is set, earlier entries stay. Otherwise the log restarts after `base`. */
-function restartLog(replay: ReplayedLog, base: LogPosition, keepLog: boolean): void {
+/** Resets the log to an empty log that begins after `base`. If `keepLog` is set, a log that already reaches `base` is kept. */
+function replayBaseRecord(replay: ReplayedLog, base: LogPosition, keepLog: boolean): void {
   if (keepLog) {
     const lastIndex = getLastIndex(replay);
     if (lastIndex < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {

@@ -20,7 +20,7 @@ import {
   openLog,
   removeLossRecord,
 } from './log-damage.ts';
-import { RESTART_RECORD, type ReplayedLog, WRITE_RECORD, encodeRestart, encodeWrite, replayAll } from './log-replay.ts';
+import { BASE_RECORD, type ReplayedLog, WRITE_RECORD, encodeBase, encodeWrite, replayAll } from './log-replay.ts';
 
 /** The log after the newest checkpoint, as recovered. */
 export interface RecoveredLog {
@@ -31,7 +31,7 @@ export interface RecoveredLog {
   /** The lost part of the log, which this node may have acknowledged. While it is set, the Raft core abstains from elections. */
   readonly lostLog: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */
-  readonly damage: string | undefined;
+  readonly damageReason: string | undefined;
 }
 
 export interface LogStoreOptions extends LogOptions {
@@ -95,7 +95,7 @@ export class LogStore {
   }
 
   static #recover(
-    { wal, records, truncation, loss, damage }: OpenedLog,
+    { wal, records, truncation, loss, damageReason }: OpenedLog,
     options: LogStoreOptions,
   ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { fs, directory, checkpoints, safetyHooks } = options;
@@ -106,8 +106,9 @@ export class LogStore {
     const hasNewHardState = hardState !== replay.hardState;
     replay.hardState = hardState;
     const store = new LogStore(options, wal, hardState, lastIndexBySegment);
-    // The next entries follow the checkpoint, and must not be read as a continuation of the dropped log.
-    if (!continuesCheckpoint || hasNewHardState) store.#appendRestart(checkpoints.position, continuesCheckpoint);
+    // If the log was dropped, a base record marks that later entries follow the checkpoint and not the dropped entries. The
+    // record also persists a hard state that was taken from the loss record.
+    if (!continuesCheckpoint || hasNewHardState) store.#appendBaseRecord(checkpoints.position, continuesCheckpoint);
     wal.sync();
     const lastPosition = replay.entries.at(-1) ?? replay.base;
     const lostLog = loss !== undefined && RULES.mustAbstain(loss.lostLog, lastPosition) ? loss.lostLog : undefined;
@@ -119,7 +120,7 @@ export class LogStore {
         entries: replay.entries,
         tornWrite: truncation,
         lostLog,
-        damage,
+        damageReason,
       },
     };
   }
@@ -129,7 +130,9 @@ export class LogStore {
     return this.#wal.hasFailed;
   }
 
-  /** See {@link Wal.isInPlace}. */
+  /**
+   * Whether the file of the current segment is intact, and has not been replaced by an older copy (see {@link Wal.isInPlace}).
+   */
   get isInPlace(): boolean {
     return this.#wal.isInPlace;
   }
@@ -150,12 +153,12 @@ export class LogStore {
     if (write.lostLog !== undefined)
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
-    // Every segment but the first must begin with a restart record. The current segment may have no record yet, because it is
+    // Every segment but the first must begin with a base record. The current segment may have no record yet, because it is
     // new, or because a write failed or the node crashed right after the segment's header was written.
     const { segment, firstSegment } = this.#wal;
     if (segment > firstSegment && !this.#lastIndexBySegment.has(segment))
-      this.#appendRestart(write.snapshot?.position ?? this.#checkpoints.position, true);
-    if (write.snapshot !== undefined) this.#appendRestart(write.snapshot.position, write.snapshot.keepLog);
+      this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
+    if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
   }
 
@@ -194,8 +197,8 @@ export class LogStore {
     this.#wal.close();
   }
 
-  #appendRestart(base: LogPosition, keepLog: boolean): void {
-    this.#append(RESTART_RECORD, [encodeRestart({ hardState: this.#hardState, base, keepLog })]);
+  #appendBaseRecord(base: LogPosition, keepLog: boolean): void {
+    this.#append(BASE_RECORD, [encodeBase({ hardState: this.#hardState, base, keepLog })]);
   }
 
   /** @param lastIndex the highest log index in the record */
@@ -208,14 +211,17 @@ export class LogStore {
 
 /** @param base the position of the checkpoint that precedes the recovered log */
 export function describeRecovery(recovered: RecoveredLog, base: LogPosition): string {
-  const { hardState, entries, tornWrite, lostLog, damage } = recovered;
+  const { hardState, entries, tornWrite, lostLog, damageReason } = recovered;
   const lastIndex = entries.at(-1)?.index ?? base.index;
   const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
   const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
   if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
-  if (damage !== undefined) notes.push(`the log was cut before damage and the rest moved to "damaged": ${damage}`);
+  if (damageReason !== undefined)
+    notes.push(`the log was cut before damage and the rest moved to "damaged": ${damageReason}`);
   if (lostLog !== undefined) {
-    const end = Number.isFinite(lostLog.index) ? `entry ${lostLog.index}` : `an entry behind term ${lostLog.term}`;
+    const end = Number.isFinite(lostLog.index)
+      ? `entry ${lostLog.index}`
+      : `an entry of a term later than ${lostLog.term}`;
     notes.push(`it does not vote until a leader has brought its log up to ${end}`);
   }
   return notes.join('; ');
@@ -225,7 +231,7 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
  * Drops the entries that the snapshot covers.
  *
  * @param options.isIncomplete whether records were lost. Entries that the lost records had overwritten may then have reappeared.
- * @returns false if the log does not continue the snapshot, in which case the log restarts after the snapshot
+ * @returns false if the log does not continue the snapshot, in which case the log is reset to begin at the snapshot
  */
 function trimToCheckpoint(
   replay: ReplayedLog,
@@ -239,8 +245,9 @@ function trimToCheckpoint(
     );
   }
   const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
-  // The term of the base is unknown if the base's segment was deleted. An incomplete log is then known to continue the snapshot
-  // only if the base was committed, because there is only one committed entry at each index (State Machine Safety, Figure 3).
+  // The term of the base is unknown if the base's segment was deleted. If records were lost too, the base may be an overwritten
+  // entry. It is then trusted only if it was committed, because there is only one committed entry at each index (State Machine
+  // Safety, Figure 3).
   const isBaseTrusted =
     !isIncomplete || replay.base.term === snapshot.term || replay.hardState.commit >= snapshot.index;
   const continuesSnapshot =

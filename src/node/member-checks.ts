@@ -9,11 +9,11 @@ import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { Peers } from './peers.ts';
 
-type Addition = Extract<MemberChange, { readonly address: string }>;
+type MemberAddition = Extract<MemberChange, { readonly address: string }>;
 
 /** What a node knows about its members and about the nodes that have connected to it. */
 export interface AdditionContext {
-  readonly options: Pick<NodeOptions, 'id' | 'memberAddresses'>;
+  readonly options: Pick<NodeOptions, 'id' | 'memberAddressPolicy'>;
   readonly handshakes: Pick<Handshakes, 'isAccepted' | 'getHello' | 'getRejectReason'>;
   readonly raft: Pick<Raft, 'log'>;
   readonly peers: Pick<Peers, 'getClientAddress'>;
@@ -32,11 +32,11 @@ export function validateAdditions(node: AdditionContext, changes: readonly Membe
   return undefined;
 }
 
-function validateAddressFormat({ options }: AdditionContext, { address }: Addition): string | undefined {
-  const { memberAddresses: rule = 'any' } = options;
-  if (rule === 'none' && address !== '')
+function validateAddressFormat({ options }: AdditionContext, { address }: MemberAddition): string | undefined {
+  const { memberAddressPolicy: policy = 'any' } = options;
+  if (policy === 'none' && address !== '')
     return 'it must not have an address, because the nodes of this cluster are threads of one process';
-  if (rule === 'needed' && tryParseAddress(address) === undefined)
+  if (policy === 'needed' && tryParseAddress(address) === undefined)
     return `its address is "${address}", expected host:port`;
   return undefined;
 }
@@ -44,8 +44,8 @@ function validateAddressFormat({ options }: AdditionContext, { address }: Additi
 /** Checks an addition against the existing members, and against the new node's hello if that node has already connected. */
 function findAdditionConflict(
   { options, raft, peers, handshakes }: AdditionContext,
-  { node, address }: Addition,
-  additions: readonly Addition[],
+  { node, address }: MemberAddition,
+  additions: readonly MemberAddition[],
 ): string | undefined {
   const members = listMembers(raft.log.config);
   if (members.includes(node)) return undefined;

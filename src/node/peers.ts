@@ -7,7 +7,7 @@ import type { Envelope, EnvelopeOf, LeaderHint } from '../net/protocol.ts';
 import type { NodeId } from '../raft/entry.ts';
 import { type Config, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
-import type { Contact, NodeOptions } from './env.ts';
+import type { PeerEndpoint, NodeOptions } from './env.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { EventSink } from './events.ts';
 import type { Handshakes } from './handshakes.ts';
@@ -38,15 +38,15 @@ export class Peers {
   readonly #unreachablePeers: Set<NodeId> = new Set();
   #clientAddress = '';
   /** The reason why this node has stopped permanently. It is empty while the node works. */
-  #alarmReason = '';
+  #failureReason = '';
   /** A description of the last connection that was rejected because it did not present the cluster's secret. */
   #rejectedConnection = { text: '', atMs: -Infinity };
-  /** The configuration as of the last {@link adoptConfig}. */
+  /** The configuration as of the last {@link syncConfig}. */
   config: Config;
 
   constructor(node: PeersContext) {
     this.#node = node;
-    this.config = this.adoptConfig();
+    this.config = this.syncConfig();
     this.corruptionCheck = new CorruptionCheck({
       id: node.options.id,
       machine: node.machine,
@@ -78,7 +78,7 @@ export class Peers {
   }
 
   /** The members to which this node connects. It is undefined while the node waits to be added. */
-  get contacts(): readonly Contact[] | undefined {
+  get endpoints(): readonly PeerEndpoint[] | undefined {
     const { voters, addresses, since } = this.config;
     if (voters.length === 0) return undefined;
     return this.#node.handshakes.members.map((id) => ({
@@ -88,8 +88,8 @@ export class Peers {
     }));
   }
 
-  /** Adopts the core's configuration, and returns it. */
-  adoptConfig(): Config {
+  /** Updates the set of peers from the current configuration of the Raft core, and returns that configuration. */
+  syncConfig(): Config {
     const { log } = this.#node.raft;
     const { config, configIndex, commit } = log;
     const isCommitted = configIndex <= commit;
@@ -123,16 +123,16 @@ export class Peers {
   }
 
   /**
-   * Sends the hellos that are due. Also periodically increments the `age` counter in this node's boot id, which lets peers detect
-   * an old copy of the data directory. Call it in every turn.
+   * Sends the hellos that are due. Also periodically increments the progress counter in this node's boot id, which lets peers
+   * detect an old copy of the data directory. Call it in every turn.
    */
   advance(nowMs: number): void {
     const { handshakes, raft, quota } = this.#node;
     this.#sendHello(handshakes.takeDuePeers(nowMs));
     const lastIndex = raft.log.last.index;
-    if (!handshakes.bootIds.shouldIncrementAge(nowMs, lastIndex)) return;
+    if (!handshakes.bootIds.shouldIncrementCounter(nowMs, lastIndex)) return;
     quota.ignoreExhaustion(() => {
-      handshakes.bootIds.incrementAge(nowMs, lastIndex);
+      handshakes.bootIds.incrementCounter(nowMs, lastIndex);
       this.#sendHello(handshakes.members);
     });
   }
@@ -146,7 +146,8 @@ export class Peers {
     const { rejection, isAccepted, isNew } = this.#node.handshakes.handleHello(from, hello);
     if (rejection !== undefined) this.#node.outbox.add(from, rejection);
     if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.reason}`);
-    // The peer knows of a membership change that concerns this node, so this node has been added or removed at some time.
+    // The peer has seen a membership change, so this node cannot be an initial member of a new cluster. The core needs to know
+    // this if its log is empty.
     if (isAccepted && hello.receiverMembershipIndex > 0)
       this.#node.raft.step(this.#node.nowMs, { kind: 'previouslyRemoved' });
     if (isAccepted && !hello.isConfirmed) this.#sendHello([from]);
@@ -168,7 +169,7 @@ export class Peers {
 
   /** Tells all peers that this node has stopped permanently, now and with every later hello. */
   announceFailure(reason: string): void {
-    this.#alarmReason = reason;
+    this.#failureReason = reason;
     this.#sendHello(this.#node.handshakes.members);
   }
 
@@ -199,7 +200,7 @@ export class Peers {
   #sendHello(ids: readonly NodeId[]): void {
     for (const id of ids) {
       this.#node.outbox.add(id, this.#node.handshakes.createHello(id, this.#clientAddress));
-      if (this.#alarmReason !== '') this.#node.outbox.add(id, { kind: 'alarm', reason: this.#alarmReason });
+      if (this.#failureReason !== '') this.#node.outbox.add(id, { kind: 'alarm', reason: this.#failureReason });
     }
   }
 }

@@ -28,7 +28,7 @@ export const RESERVED_SESSION_REPLY: ErrorReply = createErrorReply(
   'This session id is reserved for nodes: open a session, and use its id',
 );
 
-const OPEN_NODE_SESSION: WriteRequest = {
+const OPEN_PROXY_SESSION: WriteRequest = {
   kind: 'write',
   command: encodeCommand({ kind: 'openSession', id: NODE_SESSION_ID_MIN }),
 };
@@ -36,13 +36,13 @@ const OPEN_NODE_SESSION: WriteRequest = {
 /**
  * Returns whether a command opens a node's proxy session. The id in the command is only a placeholder, which the leader replaces.
  */
-export function opensNodeSession(bytes: Uint8Array): boolean {
+export function opensProxySession(bytes: Uint8Array): boolean {
   const command = decodeCommand(bytes);
   return command.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
 }
 
-/** Returns whether a request is a write in the session of a node. Only nodes may send such a request. */
-export function usesNodeSession(request: Request): boolean {
+/** Returns whether a request is a write in a node's proxy session. Only nodes may send such a request. */
+export function usesProxySession(request: Request): boolean {
   return request.kind === 'write' && (readSessionId(request.command) ?? 0) >= NODE_SESSION_ID_MIN;
 }
 
@@ -63,8 +63,11 @@ export class ProxySession {
   #isSending = false;
   readonly #waitingWrites: Deque<WaitingWrite> = new Deque(WAITING_WRITES_MAX);
 
-  /** `submit` passes a write with its session to the node, which may retry it. `openRequest` opens the session. */
-  constructor(submit: Submit, openRequest: WriteRequest = OPEN_NODE_SESSION) {
+  /**
+   * @param submit passes a write, tagged with the session, to the node, which may retry it
+   * @param openRequest the request that opens the session
+   */
+  constructor(submit: Submit, openRequest: WriteRequest = OPEN_PROXY_SESSION) {
     this.#openRequest = openRequest;
     this.#submitToNode = submit;
   }

@@ -9,14 +9,14 @@ import type { Handshakes } from './handshakes.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
 /**
- * The time within which the leader must respond and this node must catch up. It is short enough that a health check with a 600 ms
- * timeout still receives the reason why the node is not ready.
+ * The time within which the leader must respond and this node must catch up. It is short so that a health check receives the
+ * reason why the node is not ready before the check itself times out.
  */
 const READY_TIMEOUT_MS = 500;
 
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
-  readonly handshakes: Pick<Handshakes, 'anyRejectionText' | 'receivedRejectionText'>;
+  readonly handshakes: Pick<Handshakes, 'firstRejectionText' | 'receivedRejectionText'>;
   readonly raft: Pick<Raft, 'log'>;
 }
 
@@ -60,7 +60,7 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
   if (exclusionReason !== undefined) return exclusionReason;
   if (raft.abstainReason !== undefined) return `It does not take part in elections: ${raft.abstainReason}`;
   if (quota.isWriteBlocked) return quota.problem;
-  return raft.leader === 0 ? (node.handshakes.anyRejectionText ?? 'It knows no leader') : undefined;
+  return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
 }
 
 /**
@@ -69,7 +69,7 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
  */
 export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;
-  if (config.voters.length === 0) return handshakes.anyRejectionText ?? 'It waits to be added to a cluster';
+  if (config.voters.length === 0) return handshakes.firstRejectionText ?? 'It waits to be added to a cluster';
   if (handshakes.receivedRejectionText !== undefined) return handshakes.receivedRejectionText;
   return listMembers(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
 }

@@ -57,20 +57,20 @@ function recover(options: RecoveryOptions): OpenedDirectory {
   let logStore: LogStore | undefined;
   try {
     const checkpoints = new Checkpoints(checkpointStore);
-    // The state is restored first, because opening the log and cleaning up both change files.
+    // The state is restored first, because the later steps change files, and must not run if the restore fails.
     const machine = new StateMachine(checkpoints.engine);
     const base = checkpoints.position;
-    if (checkpoints.state !== undefined) machine.restore(base.index, checkpoints.state);
+    if (checkpoints.stateLines !== undefined) machine.restore(base.index, checkpoints.stateLines);
     const log = LogStore.open({
       ...options,
       checkpoints,
       mayHaveLostCheckpoint: checkpointStore.mayHaveLostNewerCheckpoint === true,
-      canRestoreFromPeers: (config) => options.canRestoreFromPeers(config ?? checkpoints.config),
+      canRestoreFromPeers: (config) => options.canRestoreFromPeers(config ?? checkpoints.initialConfig),
     });
     logStore = log.store;
     const { recovered } = log;
     checkpointStore.removeOrphans();
-    const hasLostData = recovered.damage !== undefined || recovered.lostLog !== undefined;
+    const hasLostData = recovered.damageReason !== undefined || recovered.lostLog !== undefined;
     return {
       checkpoints,
       logStore,

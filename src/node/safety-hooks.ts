@@ -9,8 +9,8 @@ import type { FileSystem } from '../storage/fs.ts';
 
 export interface SafetyHooks {
   /**
-   * Returns the lines of state that a snapshot stores besides the keys. They must include the sessions, so that a retried command
-   * is recognized (thesis §6.3).
+   * Returns the serialized sessions and leases that a snapshot stores besides the keys. The sessions must be included, so that a
+   * retried command is recognized (thesis §6.3).
    */
   selectSnapshotState(lines: readonly string[]): readonly string[];
 
@@ -33,8 +33,8 @@ export interface SafetyHooks {
   shouldWaitAfter(error: StorageError): boolean;
 
   /**
-   * Returns the last index of the log after replaying a write that ended at `writtenIndex`. Later entries must stay truncated
-   * (§5.3).
+   * Returns the last index of the log after recovery has replayed a write that ended at `writtenIndex`. If that write truncated
+   * the log, the truncated entries must not reappear (§5.3).
    */
   getLastIndexAfterReplay(writtenIndex: LogIndex, previousLastIndex: LogIndex): LogIndex;
 
@@ -54,10 +54,10 @@ export interface SafetyHooks {
   containsBootId(bootIds: readonly BootId[], recorded: BootId): boolean;
 
   /**
-   * Returns the time at which a lease is checked. That must be after the value was read, not at the start of the turn. The thread
-   * may have paused in between, and another leader may have written (thesis §6.4.1).
+   * Returns the time to compare with the expiry of the leader's lease. It must be a time after the value was read, not the start
+   * of the event loop turn. The thread may have paused in between, and another leader may have committed a write (thesis §6.4.1).
    */
-  getLeaseCheckMs(turnMs: number, nowMs: () => number): number;
+  getLeaseCheckMs(turnStartMs: number, nowMs: () => number): number;
 
   /** Returns the request to submit. It must keep its session id and sequence number, which identify a retry (thesis §6.3). */
   prepareRequest(request: LeaderRequest): LeaderRequest;
@@ -74,6 +74,6 @@ export const SAFETY_HOOKS: SafetyHooks = {
   containsBootId: (bootIds, recorded) =>
     bootIds.some(({ run, age }) => run === recorded.run && age >= recorded.age) ||
     (bootIds[0]?.generation ?? 0) > recorded.generation,
-  getLeaseCheckMs: (_turnMs, nowMs) => nowMs(),
+  getLeaseCheckMs: (_turnStartMs, nowMs) => nowMs(),
   prepareRequest: (request) => request,
 };

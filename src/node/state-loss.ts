@@ -6,8 +6,8 @@
  * 2018).
  *
  *   damage.json     describes the damage, and exists until all files are quarantined
- *   damaged-data/   the data files of the most recent damage
- *   damaged/        the log, see log-damage.ts
+ *   damaged-data/   the data files that were quarantined most recently
+ *   damaged/        the quarantined log, see log-damage.ts
  */
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -35,7 +35,7 @@ export function recordDamage(fs: FileSystem, directory: string, reason: string):
 }
 
 /**
- * Quarantines the data and the log, if peers can restore them. If a crash interrupts it, call it again to finish.
+ * Quarantines the data and the log, if peers can restore them. After a crash, call this function again to finish.
  *
  * @returns whether the files were quarantined
  * @throws CorruptionError when the node's last vote and acknowledgement cannot be read from the log

@@ -53,7 +53,10 @@ export function buildStatus(node: StatusContext): NodeStatus {
   };
 }
 
-/** Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current timer. */
+/**
+ * Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current election or heartbeat
+ * timer.
+ */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
   // The keys are read first, because an unreadable key stops the node, and the status must report that.
   const recentKeys = readRecentKeys(node);

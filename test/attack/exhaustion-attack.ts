@@ -118,7 +118,7 @@ class ExhaustionAttack {
       this.#fs.intercept = undefined;
       this.#solo = start();
     }
-    const { raft, isAbstaining } = this.#solo.node.observe();
+    const { raft, isAbstaining } = this.#solo.node.getInvariantState();
     const { term, vote, match } = this.#acknowledged;
     const isHardStateKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
     if (!isHardStateKept || raft.last.index < match || isAbstaining)
@@ -191,7 +191,7 @@ class ExhaustionAttack {
   #runTurn(afterMs: number): void {
     for (const { to, envelope } of this.#solo?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#solo?.node.mustRestart === true) return this.#start();
-    if (this.#solo?.node.observe().storage === 'failed')
+    if (this.#solo?.node.getInvariantState().storage === 'failed')
       throw new Violation('resource exhaustion stopped the node permanently');
   }
 

@@ -49,7 +49,7 @@ function createPausedBackPressure(): BackPressure {
   backPressure.update(0, 50);
   // Half of the minimum rate is 512 bytes per millisecond, so this write uses up the budget of 50 ms.
   backPressure.recordAdmitted(50 * 512);
-  expect([backPressure.state, backPressure.opensAtMs]).toEqual(['paused', 50]);
+  expect([backPressure.state, backPressure.pausedUntilMs]).toEqual(['paused', 50]);
   return backPressure;
 }
 

@@ -46,8 +46,8 @@ describe('BootIds', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
     const incrementAgeIfDue = (nowMs: number, lastIndex: number): boolean => {
-      const isDue = bootIds.shouldIncrementAge(nowMs, lastIndex);
-      if (isDue) bootIds.incrementAge(nowMs, lastIndex);
+      const isDue = bootIds.shouldIncrementCounter(nowMs, lastIndex);
+      if (isDue) bootIds.incrementCounter(nowMs, lastIndex);
       return isDue;
     };
     expect(incrementAgeIfDue(0, 10)).toBe(false);

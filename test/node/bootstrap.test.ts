@@ -5,14 +5,14 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
-  const network = new NodeNetwork({ nodes, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true });
   network.run(30);
   expect(network.runUntilElected().id).toBe(1);
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
 test('if the first initial member reaches no peer, it stays a follower and another node is elected', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true });
   for (const other of [2, 3]) {
     network.link(1, other, { isCut: true });
     network.link(other, 1, { isCut: true });
@@ -23,7 +23,7 @@ test('if the first initial member reaches no peer, it stays a follower and anoth
 });
 
 test('the first initial member does not disturb the leader when it restarts', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true });
   network.run(30);
   network.crash(1);
   const newLeader = network.runUntilElected();
@@ -59,7 +59,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     const network = new NodeNetwork({
       nodes: 1,
       seed: 7,
-      shouldElectAtOnce: true,
+      shouldCampaignOnBootstrap: true,
       soleVoterWaitMs: SOLE_VOTER_WAIT_MS,
     });
     expect(network.runUntilElected().id).toBe(1);
@@ -114,7 +114,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
   });
 
   test('stops permanently when it runs on a backup of its directory that was made before the cluster grew', () => {
-    const network = new NodeNetwork({ nodes: 1, seed: 7, shouldElectAtOnce: true });
+    const network = new NodeNetwork({ nodes: 1, seed: 7, shouldCampaignOnBootstrap: true });
     network.runUntilElected();
     network.backUp(1);
     addTwoNodes(network);
@@ -126,7 +126,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     expect(becomesLeader(network)).toBe(true);
     network.heal();
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
-    expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);
+    expect(network.runUntil(() => network.host(1).running.getInvariantState().storage === 'failed', 10_000)).toBe(true);
     expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({
       kind: 'done',

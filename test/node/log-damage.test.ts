@@ -76,7 +76,7 @@ describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 1);
-    const { hardState, entries, lostLog, damage: damageMessage } = reopen(fs);
+    const { hardState, entries, lostLog, damageReason: damageMessage } = reopen(fs);
     expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
     expect(lostLog).toEqual({ index: 4, term: 3 });
@@ -85,7 +85,7 @@ describe('LogStore.open() of a damaged log', () => {
     expect(reopen(fs)).toMatchObject({
       hardState: { term: 3, vote: 3 },
       lostLog: { index: 4, term: 3 },
-      damage: undefined,
+      damageReason: undefined,
     });
   });
 

@@ -40,7 +40,7 @@ function installSnapshot({ checkpoints }: Replica, { index, term }: LogPosition)
   const bytes = buildSnapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY_STATE);
   const machine = new StateMachine(checkpoints.engine);
   checkpoints.install(deliverSnapshot(checkpoints, { index, term }, bytes), machine);
-  return checkpoints.state;
+  return checkpoints.stateLines;
 }
 
 describe('LogStore', () => {

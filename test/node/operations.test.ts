@@ -321,7 +321,7 @@ describe('a leader, without any client request,', () => {
     expect(network.runUntil(() => network.leader?.id !== leader, 60_000)).toBe(true);
     runOperation(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
     network.run(network.nowMs + 10_000);
-    const getApplied = (node: number): number => network.host(node).running.observe().raft.applied;
+    const getApplied = (node: number): number => network.host(node).running.getInvariantState().raft.applied;
     const targetIndex = getApplied(follower);
     // Transfer leadership to the third node. A new leader sends its entries once even to a node that cannot write, so the former
     // leader applies them.

@@ -67,10 +67,10 @@ export class RequestFixture {
       getLeaderHint: () => node.leader,
       isHandshakeComplete: () => true,
       get backPressure() {
-        const { state, opensAtMs } = node.backPressure;
+        const { state, pausedUntilMs } = node.backPressure;
         return {
           state,
-          opensAtMs,
+          pausedUntilMs,
           update: () => {},
           recordAdmitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
         };

@@ -116,13 +116,13 @@ describe.each([
     const { running } = network.host(damagedNode);
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
     expect(running.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
-    expect(running.observe().isAbstaining).toBe(true);
+    expect(running.getInvariantState().isAbstaining).toBe(true);
     expect(readEvents(network, damagedNode)).toMatch(
       /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
-    expect(running.observe().isAbstaining).toBe(false);
+    expect(running.getInvariantState().isAbstaining).toBe(false);
     expect(readEvents(network, damagedNode)).toContain('votes again: the lost entries are restored');
     expectRepaired(network, damagedNode);
     // The node votes again, so it and one other node can elect a leader and accept writes.
@@ -370,7 +370,7 @@ describe('a node that sets its damaged data aside', () => {
   test('keeps its term, its vote, and the last index of its log', () => {
     const fs = createDamagedDisk();
     const solo = new SoloNode({ fs, seed: 2 }).completeHandshakes();
-    expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
+    expect(solo.node.getInvariantState()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
     // The node has acknowledged entry 5, so it must abstain while its log ends at index 4.
     expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
     const sent = solo.runTurns(60_000);
@@ -392,7 +392,7 @@ describe('a node that sets its damaged data aside', () => {
       }
       const crashedFs = fs.crash(new Random(callNumber));
       const solo = new SoloNode({ fs: crashedFs });
-      const { raft, isAbstaining } = solo.node.observe();
+      const { raft, isAbstaining } = solo.node.getInvariantState();
       expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
       solo.node.stop();
       expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);

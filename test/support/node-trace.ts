@@ -108,7 +108,7 @@ export function findDifference(actual: string, expected: string): string | undef
 /** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
 export function hasConverged(hosts: readonly TestNode[]): boolean {
   const members = hosts
-    .map(({ running }) => ({ running, ...running.observe() }))
+    .map(({ running }) => ({ running, ...running.getInvariantState() }))
     .filter(({ raft, storage }) => raft.config.voters.length > 0 && storage === 'ok');
   const leader = members.find(({ raft }) => raft.role === 'leader');
   if (leader === undefined) return false;

@@ -93,7 +93,7 @@ function replayAndCheck(readState: ReadState, file: string, record: WalRecord, f
 
 function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
   const record = decodeLogRecord(type, payload);
-  return typeof record === 'string' || record.kind === 'restart' ? [] : (record.entries ?? []);
+  return typeof record === 'string' || record.kind === 'base' ? [] : (record.entries ?? []);
 }
 
 /**

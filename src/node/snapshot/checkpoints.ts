@@ -1,6 +1,7 @@
 /**
- * The checkpoints of a replica. Each holds the state up to a log position, and the cluster configuration at that position. The
- * engine's {@link CheckpointStore} decides how checkpoints are stored.
+ * The checkpoints of a replica. A checkpoint is the storage engine's form of a Raft snapshot: it holds the state up to a log
+ * position, and the cluster configuration at that position. The engine's {@link CheckpointStore} decides how checkpoints are
+ * stored.
  */
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
@@ -19,7 +20,10 @@ import { MemoryEngine } from '../../storage/memory-engine.ts';
 import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
 
-/** While the store is small, checkpoints are spaced so that they write at most this many versions per applied entry. */
+/**
+ * While the store is small, checkpoints are spaced so that on average they write at most this many key versions per applied
+ * entry.
+ */
 const VERSIONS_PER_ENTRY = 4;
 /**
  * For a store with more versions than this, checkpoints are spaced so that they write one version per applied entry. Otherwise a
@@ -35,7 +39,7 @@ export class Checkpoints {
   readonly engine: VersionEngine;
   readonly kind: EngineKind;
   /** The configuration in the checkpoint that was newest when the node started. It is undefined if there was no checkpoint. */
-  readonly config: Config | undefined;
+  readonly initialConfig: Config | undefined;
   readonly #store: CheckpointStore;
 
   /** Takes ownership of `store`. Throws CorruptionError if the configuration of its newest checkpoint is invalid. */
@@ -44,7 +48,7 @@ export class Checkpoints {
     this.engine = store.engine;
     this.kind = this.engine.stats.kind;
     const { newestCheckpoint } = store;
-    this.config = newestCheckpoint === undefined ? undefined : parseSnapshotConfig(newestCheckpoint.meta);
+    this.initialConfig = newestCheckpoint === undefined ? undefined : parseSnapshotConfig(newestCheckpoint.meta);
   }
 
   /** The position of the newest checkpoint. Index and term are 0 if there is none. */
@@ -59,8 +63,8 @@ export class Checkpoints {
   }
 
   /**
-   * The number of entries to apply before the next checkpoint pays off. The memory engine writes the whole store each time, so a
-   * large store has fewer checkpoints.
+   * The minimum number of entries to apply between two checkpoints. The memory engine writes the whole store each time, so the
+   * number grows with the size of the store.
    */
   get minEntriesBetweenCheckpoints(): number {
     const { stats } = this.engine;
@@ -87,7 +91,7 @@ export class Checkpoints {
   }
 
   /** The serialized sessions and leases in the newest checkpoint. It is undefined if there is no checkpoint. */
-  get state(): readonly string[] | undefined {
+  get stateLines(): readonly string[] | undefined {
     return this.#store.newestCheckpoint?.state;
   }
 

@@ -9,13 +9,13 @@ import type { PeerProgress } from '../../raft/messages.ts';
 
 /** Compaction does not wait for a follower that has made no progress for this long. */
 const CATCH_UP_TIMEOUT_MS = 60_000;
-/** The retained log reaches back at most this many snapshots. The leader may save several snapshots while it sends one. */
+/** The retained log spans at most this many snapshot intervals. The leader may save several snapshots while it is sending one. */
 const SNAPSHOTS_MAX = 4;
-/** A log that is kept for followers is also in memory, so its size is limited, both in bytes and as a multiple of the data. */
-const KEPT_BYTES_MAX = 2 ** 31;
-const KEPT_RATIO_MAX = 4;
+/** The retained log is also held in memory, so its size is limited, both in bytes and as a multiple of the size of the store. */
+const RETAINED_BYTES_MAX = 2 ** 31;
+const RETAINED_RATIO_MAX = 4;
 /** The size limit of the retained log is never lower than this, however small the store is. */
-const KEPT_BYTES_MIN = 2 ** 28;
+const RETAINED_BYTES_MIN = 2 ** 28;
 
 interface CatchUpProgress {
   match: LogIndex;
@@ -32,7 +32,7 @@ export interface SavedSnapshot {
   readonly snapshotEntries: number;
 }
 
-export interface RetentionView extends SavedSnapshot {
+export interface RetentionInputs extends SavedSnapshot {
   readonly walBytes: number;
   readonly dataBytes: number;
   /** The disk space that is left for the log. */
@@ -44,20 +44,20 @@ export interface RetentionView extends SavedSnapshot {
 }
 
 export class LogRetention {
-  /** The last indexes of the newest snapshots since the node started. */
+  /** The log index of each of the most recent snapshots that were saved since the node started, oldest first. */
   readonly #snapshotIndexes: LogIndex[] = [];
   readonly #catchingUpPeers: Map<NodeId, CatchUpProgress> = new Map();
 
   /** Records that a follower has installed a snapshot that ends at `index`. */
-  recordDelivery(peer: NodeId, index: LogIndex, nowMs: number): void {
+  recordSnapshotInstalled(peer: NodeId, index: LogIndex, nowMs: number): void {
     this.#catchingUpPeers.set(peer, { match: index, lastProgressMs: nowMs });
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
-  computeCompactionIndex(view: RetentionView): LogIndex {
-    const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = view;
+  computeCompactionIndex(inputs: RetentionInputs): LogIndex {
+    const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = inputs;
     const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
-    this.#updateCatchingUp(view);
+    this.#updateCatchingUp(inputs);
     const neededIndexes = [
       ...indexesBeingSent.values(),
       ...[...this.#catchingUpPeers.values()].map(({ match }) => match),
@@ -66,8 +66,8 @@ export class LogRetention {
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
-    const retainedBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
-    const isWithinSizeLimit = view.walBytes <= Math.min(retainedBytesMax, spareBytes);
+    const retainedBytesMax = Math.min(RETAINED_BYTES_MAX, Math.max(RETAINED_BYTES_MIN, dataBytes * RETAINED_RATIO_MAX));
+    const isWithinSizeLimit = inputs.walBytes <= Math.min(retainedBytesMax, spareBytes);
     return Math.min(defaultIndex, ...neededIndexes.filter((index) => isWithinSizeLimit && index >= earliestIndex));
   }
 
@@ -82,13 +82,13 @@ export class LogRetention {
     return at(this.#snapshotIndexes, 0);
   }
 
-  /** Drops followers that were removed, have caught up, or make no progress. */
-  #updateCatchingUp(view: RetentionView): void {
-    const defaultIndex = Math.max(0, view.snapshotIndex - view.trailingEntries);
+  /** Stops tracking followers that were removed, have caught up, or make no progress. */
+  #updateCatchingUp(inputs: RetentionInputs): void {
+    const defaultIndex = Math.max(0, inputs.snapshotIndex - inputs.trailingEntries);
     for (const [id, state] of this.#catchingUpPeers) {
-      const match = view.peers.find((peer) => peer.id === id)?.match;
-      if (match !== undefined && match > state.match) Object.assign(state, { match, lastProgressMs: view.nowMs });
-      const isStuck = view.nowMs - state.lastProgressMs > CATCH_UP_TIMEOUT_MS;
+      const match = inputs.peers.find((peer) => peer.id === id)?.match;
+      if (match !== undefined && match > state.match) Object.assign(state, { match, lastProgressMs: inputs.nowMs });
+      const isStuck = inputs.nowMs - state.lastProgressMs > CATCH_UP_TIMEOUT_MS;
       if (match === undefined || state.match >= defaultIndex || isStuck) this.#catchingUpPeers.delete(id);
     }
   }

@@ -15,24 +15,24 @@ type Ack = EnvelopeOf<'snapshotAck'>;
 type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
 /** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.endTransfer} is called. */
-export interface ArrivedSnapshot {
+export interface VerifiedSnapshot {
   readonly from: NodeId;
   readonly term: Term;
   readonly position: LogPosition;
-  readonly file: IncomingCheckpoint;
+  readonly checkpoint: IncomingCheckpoint;
 }
 
-/** The end of a transfer, to be sent to the leader. */
+/** The message that ends a transfer, and the leader to send it to. */
 export interface TransferEnd {
   readonly to: NodeId;
-  readonly end: SnapshotEnd;
+  readonly message: SnapshotEnd;
 }
 
-interface IncomingSnapshot extends ArrivedSnapshot {
+interface IncomingSnapshot extends VerifiedSnapshot {
   /** The id that the leader assigned to the transfer. It is taken from the most recently received part. */
   readonly transfer: number;
   /** Whether the snapshot is complete, verified, and passed to the core. */
-  readonly hasArrived: boolean;
+  readonly isVerified: boolean;
 }
 
 /** The state of this node that determines how a part is handled. */
@@ -45,21 +45,21 @@ export interface ReceiverView {
 
 export class SnapshotReceiver {
   readonly #checkpoints: Pick<Checkpoints, 'receive'>;
-  /** The snapshot that is arriving or has arrived, until {@link endTransfer} is called. */
+  /** The snapshot that is being received or is already verified. It is kept until {@link endTransfer} is called. */
   incoming: IncomingSnapshot | undefined;
 
   constructor(checkpoints: Pick<Checkpoints, 'receive'>) {
     this.#checkpoints = checkpoints;
   }
 
-  /** The snapshot that has fully arrived, until {@link endTransfer} is called. */
-  get arrived(): ArrivedSnapshot | undefined {
-    return this.incoming?.hasArrived === true ? this.incoming : undefined;
+  /** The snapshot that is complete and verified, if there is one. It is kept until {@link endTransfer} is called. */
+  get verified(): VerifiedSnapshot | undefined {
+    return this.incoming?.isVerified === true ? this.incoming : undefined;
   }
 
   /** Whether all parts were received and are being verified. */
   get isVerifying(): boolean {
-    return this.incoming?.file.isComplete === true && !this.incoming.hasArrived;
+    return this.incoming?.checkpoint.isComplete === true && !this.incoming.isVerified;
   }
 
   /**
@@ -70,36 +70,36 @@ export class SnapshotReceiver {
    */
   receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | SnapshotEnd | undefined {
     const { term, transfer, offset, bytes } = part;
-    // The core reports the new term to a deposed leader.
+    // A part from a deposed leader is ignored. The Raft core tells that leader the new term.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
     const outcome = findEarlyOutcome(part, view);
     // The snapshot is being installed, and is not durable yet.
-    if (outcome === 'installed' && this.arrived !== undefined) return undefined;
+    if (outcome === 'installed' && this.verified !== undefined) return undefined;
     if (outcome !== undefined) return { kind: 'snapshotEnd', term, transfer, outcome };
-    const file = this.#selectFile(from, part);
-    if (file === undefined) return undefined;
+    const checkpoint = this.#selectCheckpoint(from, part);
+    if (checkpoint === undefined) return undefined;
     if (bytes.length > 0) {
-      if (offset < file.receivedBytes) return undefined;
-      if (crc32(bytes) === part.partCrc32) file.write(offset, bytes);
+      if (offset < checkpoint.receivedBytes) return undefined;
+      if (crc32(bytes) === part.partCrc32) checkpoint.write(offset, bytes);
     }
-    return { kind: 'snapshotAck', term, transfer, offset: file.receivedBytes };
+    return { kind: 'snapshotAck', term, transfer, offset: checkpoint.receivedBytes };
   }
 
   /**
    * Verifies about 1 MiB more of the snapshot.
    *
-   * @returns the snapshot in the call that completes its verification, or the end of the transfer if the snapshot is unusable
+   * @returns the snapshot if this call completes its verification, or the response for the leader if the snapshot is unusable
    */
-  advance(view: ReceiverView): { readonly arrived: ArrivedSnapshot } | TransferEnd | undefined {
+  advance(view: ReceiverView): { readonly verified: VerifiedSnapshot } | TransferEnd | undefined {
     const incoming = this.incoming;
-    if (incoming === undefined || incoming.hasArrived) return undefined;
-    const { file, position } = incoming;
+    if (incoming === undefined || incoming.isVerified) return undefined;
+    const { checkpoint, position } = incoming;
     if (!view.needsSnapshot(position.index)) this.abort();
-    else if (file.isComplete) {
-      const { kind } = file.verify();
+    else if (checkpoint.isComplete) {
+      const { kind } = checkpoint.verify();
       if (kind === 'valid') {
-        this.incoming = { ...incoming, hasArrived: true };
-        return { arrived: incoming };
+        this.incoming = { ...incoming, isVerified: true };
+        return { verified: incoming };
       }
       if (kind !== 'inProgress') return this.endTransfer(kind === 'newerFormat' ? 'unreadable' : kind);
     }
@@ -112,48 +112,48 @@ export class SnapshotReceiver {
    */
   endTransfer(outcome: SnapshotOutcome): TransferEnd | undefined {
     if (this.incoming === undefined) return undefined;
-    const { from, term, transfer, file } = this.incoming;
-    file.discard();
+    const { from, term, transfer, checkpoint } = this.incoming;
+    checkpoint.discard();
     this.incoming = undefined;
-    return { to: from, end: { kind: 'snapshotEnd', term, transfer, outcome } };
+    return { to: from, message: { kind: 'snapshotEnd', term, transfer, outcome } };
   }
 
   /** Stops receiving. The parts stay on disk, since the next leader may have the same snapshot. */
   clear(): void {
-    this.incoming?.file.close();
+    this.incoming?.checkpoint.close();
     this.incoming = undefined;
   }
 
   /** Deletes a snapshot that is not verified yet, to free its space. */
   abort(): void {
-    if (this.arrived !== undefined) return;
-    this.incoming?.file.discard();
+    if (this.verified !== undefined) return;
+    this.incoming?.checkpoint.discard();
     this.incoming = undefined;
   }
 
   /**
-   * Returns the file that a part belongs to. Returns undefined if a newer snapshot is arriving, or if a snapshot is waiting to be
-   * installed.
+   * Returns the checkpoint that a part belongs to. Returns undefined if a newer snapshot is being received, or if a snapshot is
+   * waiting to be installed.
    */
-  #selectFile(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
+  #selectCheckpoint(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
     const currentSnapshot = this.incoming;
-    if (currentSnapshot !== undefined && isSameIdentity(currentSnapshot.file.identity, identity)) {
+    if (currentSnapshot !== undefined && isSameIdentity(currentSnapshot.checkpoint.identity, identity)) {
       this.incoming = {
         ...currentSnapshot,
         from,
         term,
         transfer: Math.max(transfer, currentSnapshot.transfer),
       };
-      return currentSnapshot.file;
+      return currentSnapshot.checkpoint;
     }
-    if (currentSnapshot?.hasArrived === true || (currentSnapshot?.term === term && currentSnapshot.transfer > transfer))
+    if (currentSnapshot?.isVerified === true || (currentSnapshot?.term === term && currentSnapshot.transfer > transfer))
       return undefined;
     this.clear();
-    const file = this.#checkpoints.receive(identity);
-    this.incoming = { from, term, transfer, position, file, hasArrived: false };
-    return file;
+    const checkpoint = this.#checkpoints.receive(identity);
+    this.incoming = { from, term, transfer, position, checkpoint, isVerified: false };
+    return checkpoint;
   }
 }
 

@@ -44,11 +44,11 @@ const INSTALL_MS_PER_MIB = 100;
  * at once.
  */
 const REJECTION_DELAY_MS = 10_000;
-/** A snapshot that arrives damaged this many times counts as rejected. */
+/** A snapshot that arrives damaged this many times is treated as if the follower had rejected it. */
 const DAMAGED_TRANSFERS_MAX = 3;
 
 /** An open snapshot, shared by its transfers. */
-interface OpenSnapshot {
+interface SharedSnapshot {
   readonly position: LogPosition;
   readonly reader: SnapshotSource;
   isVerified: boolean;
@@ -56,7 +56,7 @@ interface OpenSnapshot {
 
 interface OutgoingTransfer {
   readonly term: Term;
-  readonly source: OpenSnapshot;
+  readonly snapshot: SharedSnapshot;
   /**
    * The id of the current attempt. It changes whenever the transfer restarts, so that late responses to an earlier attempt are
    * ignored.
@@ -68,7 +68,7 @@ interface OutgoingTransfer {
   isProbing: boolean;
   /** The offset of the next byte to send. */
   nextOffset: number;
-  /** No part has been lost since this offset. */
+  /** The offset at which the transfer last restarted. No part has been lost since then. */
   lossFreeSinceOffset: number;
   /** The time at which the follower's offset is requested, unless a response arrives first. */
   probeAtMs: number;
@@ -94,8 +94,8 @@ export interface EndedTransfer {
 
 export class SnapshotSender {
   readonly #transfers: Map<NodeId, OutgoingTransfer> = new Map();
-  readonly #sources: Map<LogIndex, OpenSnapshot> = new Map();
-  #nextTransferNumber = 1;
+  readonly #openSnapshots: Map<LogIndex, SharedSnapshot> = new Map();
+  #nextTransferId = 1;
 
   /**
    * Begins a transfer. If a transfer to this peer is already in progress, and the log still has the entries after its snapshot,
@@ -118,17 +118,17 @@ export class SnapshotSender {
   ): boolean {
     const { position, logBase } = snapshot;
     const currentTransfer = this.#transfers.get(to);
-    if (currentTransfer?.term === term && currentTransfer.source.position.index >= logBase) return false;
-    const source = this.#sources.get(position.index) ?? {
+    if (currentTransfer?.term === term && currentTransfer.snapshot.position.index >= logBase) return false;
+    const sharedSnapshot = this.#openSnapshots.get(position.index) ?? {
       position,
       reader: snapshot.open(),
       isVerified: false,
     };
-    this.#sources.set(position.index, source);
+    this.#openSnapshots.set(position.index, sharedSnapshot);
     this.#transfers.set(to, {
       term,
-      source,
-      transfer: this.#nextTransferNumber++,
+      snapshot: sharedSnapshot,
+      transfer: this.#nextTransferId++,
       ackedBytes: 0,
       isProbing: true,
       nextOffset: 0,
@@ -160,7 +160,7 @@ export class SnapshotSender {
 
   handleAck(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
     const outgoing = this.#findTransfer(from, { term, transfer });
-    if (outgoing === undefined || offset > outgoing.source.reader.totalBytes) return;
+    if (outgoing === undefined || offset > outgoing.snapshot.reader.totalBytes) return;
     const { ackedBytes, nextOffset, isProbing } = outgoing;
     if (!isProbing && offset <= ackedBytes) {
       // The same offset was acknowledged twice: the receiver discarded a part, because an earlier part was lost.
@@ -192,7 +192,7 @@ export class SnapshotSender {
   /**
    * Continues all transfers.
    *
-   * @param isNeeded tells whether a peer still needs a snapshot of this term; other transfers are dropped without a report
+   * @param isNeeded tells whether the transfer that began in `term` is still needed. If not, it is dropped and not returned
    * @returns the parts to send, each in its own frame, and the finished transfers
    * @throws CorruptionError or StorageError if this node's snapshot is damaged or unreadable; no damaged bytes are ever sent
    */
@@ -205,7 +205,7 @@ export class SnapshotSender {
   } {
     const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
     const endedTransfers: EndedTransfer[] = [];
-    for (const source of this.#sources.values()) source.isVerified ||= source.reader.verifyNext();
+    for (const snapshot of this.#openSnapshots.values()) snapshot.isVerified ||= snapshot.reader.verifyNext();
     for (const [peer, outgoing] of this.#transfers) {
       if (!isNeeded(peer, outgoing.term)) {
         this.#transfers.delete(peer);
@@ -214,8 +214,8 @@ export class SnapshotSender {
       const result = findTransferResult(outgoing, nowMs);
       if (result !== undefined) {
         this.#transfers.delete(peer);
-        endedTransfers.push({ peer, position: outgoing.source.position, ...result });
-      } else if (outgoing.source.isVerified && outgoing.rejection === undefined) {
+        endedTransfers.push({ peer, position: outgoing.snapshot.position, ...result });
+      } else if (outgoing.snapshot.isVerified && outgoing.rejection === undefined) {
         // After a timeout, the parts in flight count as lost.
         if (nowMs >= outgoing.probeAtMs && outgoing.nextOffset > outgoing.ackedBytes) this.#restart(outgoing, nowMs);
         for (const part of generateParts(outgoing, nowMs)) parts.push({ to: peer, part });
@@ -228,7 +228,7 @@ export class SnapshotSender {
   get deadlineMs(): number {
     let deadlineMs = Infinity;
     for (const outgoing of this.#transfers.values()) {
-      if (!outgoing.source.isVerified) return -Infinity;
+      if (!outgoing.snapshot.isVerified) return -Infinity;
       deadlineMs = Math.min(deadlineMs, outgoing.rejection?.untilMs ?? outgoing.probeAtMs);
     }
     return deadlineMs;
@@ -236,7 +236,7 @@ export class SnapshotSender {
 
   /** For each follower that is being sent a snapshot, the last index of that snapshot. */
   get indexesBeingSent(): ReadonlyMap<NodeId, LogIndex> {
-    return new Map([...this.#transfers].map(([peer, { source }]) => [peer, source.position.index]));
+    return new Map([...this.#transfers].map(([peer, { snapshot }]) => [peer, snapshot.position.index]));
   }
 
   get isIdle(): boolean {
@@ -244,24 +244,24 @@ export class SnapshotSender {
   }
 
   /**
-   * Closes unused snapshots, which take space on the disk. The newest one stays open, because a retry would otherwise have to
-   * verify it again, which is slow.
+   * Closes the snapshots that no transfer uses, so that their disk space can be freed. The newest snapshot stays open, because a
+   * retry would otherwise have to verify it again, which is slow.
    */
   closeUnused(newestIndex: LogIndex): void {
-    const usedSources = new Set([...this.#transfers.values()].map(({ source }) => source));
-    for (const [index, source] of this.#sources) {
-      if (index === newestIndex || usedSources.has(source)) continue;
-      source.reader.close();
-      this.#sources.delete(index);
+    const usedSnapshots = new Set([...this.#transfers.values()].map(({ snapshot }) => snapshot));
+    for (const [index, snapshot] of this.#openSnapshots) {
+      if (index === newestIndex || usedSnapshots.has(snapshot)) continue;
+      snapshot.reader.close();
+      this.#openSnapshots.delete(index);
     }
   }
 
   /** Ends all transfers and closes their snapshots. */
   clear(): void {
-    if (this.#sources.size === 0) return;
+    if (this.#openSnapshots.size === 0) return;
     this.#transfers.clear();
-    for (const { reader } of this.#sources.values()) reader.close();
-    this.#sources.clear();
+    for (const { reader } of this.#openSnapshots.values()) reader.close();
+    this.#openSnapshots.clear();
   }
 
   #findTransfer(
@@ -273,7 +273,7 @@ export class SnapshotSender {
   }
 
   #restart(outgoing: OutgoingTransfer, nowMs: number): void {
-    outgoing.transfer = this.#nextTransferNumber++;
+    outgoing.transfer = this.#nextTransferId++;
     outgoing.isProbing = true;
     outgoing.nextOffset = outgoing.ackedBytes;
     outgoing.probeAtMs = nowMs;
@@ -281,9 +281,9 @@ export class SnapshotSender {
 }
 
 const REJECTION_REASONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
-  tooLarge: 'it exceeds the limit there',
-  damaged: 'it is damaged in transfer again and again',
-  unreadable: 'its format is unknown there',
+  tooLarge: 'it exceeds the size limit of the follower',
+  damaged: 'it was repeatedly damaged in transit',
+  unreadable: 'the follower does not support its format',
 };
 
 /** Returns the result of a transfer that has ended, or undefined if it is still in progress. */
@@ -292,12 +292,12 @@ function findTransferResult(
   nowMs: number,
 ): { readonly ok: boolean; readonly reason: string } | undefined {
   if (outgoing.isInstalled) return { ok: true, reason: 'it is installed' };
-  const { rejection, source } = outgoing;
+  const { rejection, snapshot } = outgoing;
   if (rejection !== undefined) return nowMs < rejection.untilMs ? undefined : { ok: false, reason: rejection.reason };
   const idleMs = nowMs - outgoing.lastMessageMs;
   const stalledMs = nowMs - outgoing.lastProgressMs;
-  if (outgoing.ackedBytes === source.reader.totalBytes) {
-    const installTimeoutMs = INSTALL_MS_MIN + (source.reader.totalBytes / 2 ** 20) * INSTALL_MS_PER_MIB;
+  if (outgoing.ackedBytes === snapshot.reader.totalBytes) {
+    const installTimeoutMs = INSTALL_MS_MIN + (snapshot.reader.totalBytes / 2 ** 20) * INSTALL_MS_PER_MIB;
     if (stalledMs < installTimeoutMs) return undefined;
     return { ok: false, reason: `it is not installed after ${Math.round(stalledMs)} ms` };
   }
@@ -307,7 +307,7 @@ function findTransferResult(
 }
 
 function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIterator<SnapshotPart> {
-  const { reader } = outgoing.source;
+  const { reader } = outgoing.snapshot;
   if (nowMs >= outgoing.probeAtMs) {
     outgoing.probeAtMs = nowMs + outgoing.probeTimeoutMs;
     outgoing.probeTimeoutMs = Math.min(outgoing.probeTimeoutMs * 2, PROBE_MS_MAX);
@@ -324,14 +324,14 @@ function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIter
 }
 
 function createPart(outgoing: OutgoingTransfer, offset: number, bytes: Uint8Array): SnapshotPart {
-  const { term, transfer, source } = outgoing;
+  const { term, transfer, snapshot } = outgoing;
   return {
     kind: 'snapshotPart',
     term,
     transfer,
-    position: source.position,
-    totalBytes: source.reader.totalBytes,
-    crc32: source.reader.crc32,
+    position: snapshot.position,
+    totalBytes: snapshot.reader.totalBytes,
+    crc32: snapshot.reader.crc32,
     offset,
     partCrc32: crc32(bytes),
     bytes,

@@ -1,6 +1,7 @@
 /**
- * Saves a snapshot of this node after enough applied entries, when the engine's memory is full, or on request, and then compacts
- * the log. It writes one slice per event loop turn, because saving a large store takes longer than an election timeout.
+ * Saves a snapshot of this node and then compacts the log. A snapshot is saved after enough entries were applied, when the
+ * engine's memory is full, or on request. It is written in small slices, one per event loop turn, because saving a large store
+ * takes longer than an election timeout.
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type ErrorReply, type Reply, createErrorReply } from '../../net/protocol.ts';
@@ -26,8 +27,8 @@ const TRAILING_ENTRIES = 10_000;
 const TRAILING_BYTES = 4 * 2 ** 20;
 const TRAILING_RATIO = 1 / 8;
 /**
- * A snapshot is due when the log is larger than both this limit and the snapshot itself, however few entries the log has. Until
- * then, the whole log is kept in memory.
+ * A snapshot is due when the log is larger than both this limit and the snapshot itself, however few entries the log has. This
+ * bounds memory use, because the whole log is kept in memory.
  */
 const LOG_BYTES_MAX = 16 * 2 ** 20;
 /** On a small disk a snapshot is due earlier, but not before the log has reached this fraction of the snapshot's size. */
@@ -42,8 +43,8 @@ const REQUESTS_MAX = 64;
  * that the thread can serve clients.
  */
 const PAUSE_FACTOR = 2;
-/** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
-const SLICES_MS_MAX = 25;
+/** The maximum time spent on writing slices in one turn. A turn writes several slices only if the snapshot is behind schedule. */
+const WRITE_MS_PER_TURN = 25;
 
 interface SnapshotInProgress {
   readonly index: LogIndex;
@@ -65,7 +66,12 @@ export interface SnapshotterContext extends EventSink {
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly quota: Pick<
     DiskQuota,
-    'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'markResumed'
+    | 'spareBytes'
+    | 'failureReason'
+    | 'isBackgroundWorkPaused'
+    | 'hasPendingSnapshotInstall'
+    | 'tryInBackground'
+    | 'recordBackgroundSuccess'
   >;
   readonly snapshots: Pick<SnapshotTransfer, 'computeCompactionIndex'>;
   readonly busyHeartbeat: Pick<BusyHeartbeat, 'finishWork'>;
@@ -88,7 +94,7 @@ export class Snapshotter {
     this.#node = node;
   }
 
-  /** Whether a snapshot is being written or was requested, or segments are left to remove. */
+  /** Whether a snapshot is being written or was requested, or compacted log segments have yet to be removed. */
   get #isBusy(): boolean {
     return this.#currentSnapshot !== undefined || this.#requests.length > 0 || this.#node.logStore.hasSegmentsToRemove;
   }
@@ -98,14 +104,14 @@ export class Snapshotter {
     const { checkpoints, quota } = this.#node;
     const requestCount = this.#requests.length + (this.#currentSnapshot?.requests.length ?? 0);
     const isFull = checkpoints.isDue || this.#loggedBytes > Math.min(LOG_BYTES_MAX, quota.spareBytes);
-    return requestCount > 0 || isFull || this.#isBehind;
+    return requestCount > 0 || isFull || this.#isBehindSchedule;
   }
 
   /**
-   * Whether the current snapshot is behind schedule. It should be complete by the time the log has grown to half the size at
-   * which the next snapshot is due.
+   * Whether the current snapshot is being written too slowly. It should be complete when the log has reached half the size that
+   * triggers the next snapshot.
    */
-  get #isBehind(): boolean {
+  get #isBehindSchedule(): boolean {
     if (this.#currentSnapshot === undefined) return false;
     const { estimatedBytes, writer } = this.#currentSnapshot;
     const expectedProgress = (2 * this.#loggedBytes) / Math.max(LOG_BYTES_MAX, estimatedBytes);
@@ -144,11 +150,11 @@ export class Snapshotter {
     const startMs = env.nowMs();
     const isPausing = startMs < (this.#pauseUntilMs ?? -Infinity) && !this.#isUrgent;
     if (!isPausing) this.#pauseUntilMs = undefined;
-    if (quota.failureReason !== undefined || quota.isPaused || quota.isInstalling) return;
+    if (quota.failureReason !== undefined || quota.isBackgroundWorkPaused || quota.hasPendingSnapshotInstall) return;
     let hasMoreWork = false;
     const hasSucceeded = quota.tryInBackground('a snapshot', () => {
       if (!isPausing) this.#advance(nowMs);
-      if (!this.#isBusy) quota.markResumed();
+      if (!this.#isBusy) quota.recordBackgroundSuccess();
       else if (!isPausing && !this.#isUrgent && env.nowMs() > startMs)
         this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - startMs);
       hasMoreWork = checkpoints.engine.doBackgroundWork() || (this.#isBusy && this.#pauseUntilMs === undefined);
@@ -164,10 +170,10 @@ export class Snapshotter {
     if (this.#currentSnapshot === undefined) return this.#beginIfDue(nowMs);
     const { index, writer, requests } = this.#currentSnapshot;
     const { env } = this.#node;
-    const untilMs = env.nowMs() + SLICES_MS_MAX;
+    const untilMs = env.nowMs() + WRITE_MS_PER_TURN;
     let isDone = writer.advance();
     // A single turn may append megabytes to the log, so one slice is not always enough to keep up.
-    while (!isDone && this.#isBehind && env.nowMs() < untilMs) isDone = writer.advance();
+    while (!isDone && this.#isBehindSchedule && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
     this.#currentSnapshot = undefined;
     this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });

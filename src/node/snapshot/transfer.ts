@@ -19,7 +19,7 @@ import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log-store.ts';
 import type { Outbox } from '../outbox.ts';
-import { type ArrivedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
+import { type VerifiedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
 export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
@@ -32,7 +32,10 @@ export interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
+  readonly quota: Pick<
+    DiskQuota,
+    'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'hasPendingSnapshotInstall' | 'tryInBackground'
+  >;
   /** Lets the transfer abort the snapshot that this node is saving. */
   readonly snapshotter: { abort(): void };
   /** The time of the current turn. */
@@ -54,7 +57,7 @@ export class SnapshotTransfer {
     switch (envelope.kind) {
       case 'snapshotPart':
         // The sender resends a part that is not acknowledged.
-        if (this.#node.quota.isPaused) return;
+        if (this.#node.quota.isBackgroundWorkPaused) return;
         return this.#tryReceiving(() => this.#handlePart(from, envelope, nowMs));
       case 'snapshotAck':
         return this.sender.handleAck(from, envelope, nowMs);
@@ -71,31 +74,31 @@ export class SnapshotTransfer {
       const result = this.receiver.advance(this.#receiverView);
       if (result === undefined) {
         if (this.receiver.isVerifying) this.#node.env.wake();
-      } else if ('arrived' in result) this.#passToCore(result.arrived, nowMs);
+      } else if ('verified' in result) this.#passToCore(result.verified, nowMs);
       else this.#sendEnd(result);
     });
   }
 
   /**
-   * Installs the snapshot that the core has accepted. After resource exhaustion the node calls this method again, even if the
-   * installation succeeded and only the following log write failed.
+   * Installs the snapshot that the core has accepted. If the node runs out of a resource such as disk space, it retries the whole
+   * write later. So this method may be called again for a snapshot that is already installed.
    */
   install({ position }: InstalledSnapshot): void {
     const { index } = position;
     const { checkpoints, snapshotter, raft, machine } = this.#node;
     // An earlier attempt has already installed the snapshot.
     if (checkpoints.position.index >= index) return;
-    // Otherwise an older snapshot that is still being saved would be completed after the received one.
+    // Abort any older snapshot that is being saved, so that it cannot complete after the received one.
     snapshotter.abort();
-    checkpoints.install(defined(this.receiver.arrived, 'the snapshot that the core has accepted').file, machine);
+    checkpoints.install(defined(this.receiver.verified, 'the snapshot that the core has accepted').checkpoint, machine);
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 
   /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
   finishIncoming(): void {
-    const { arrived } = this.receiver;
-    if (arrived === undefined || this.#node.quota.isInstalling) return;
-    if (arrived.position.index <= this.#node.raft.status.commit) this.#sendEnd(this.receiver.endTransfer('installed'));
+    const { verified } = this.receiver;
+    if (verified === undefined || this.#node.quota.hasPendingSnapshotInstall) return;
+    if (verified.position.index <= this.#node.raft.status.commit) this.#sendEnd(this.receiver.endTransfer('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
     else this.receiver.clear();
   }
@@ -127,12 +130,12 @@ export class SnapshotTransfer {
   #send(nowMs: number): void {
     const { raft, env, checkpoints } = this.#node;
     const { term, peers } = raft.status;
-    // During a long transfer, the core may put the follower back into probe mode, and the transfer still continues. A follower
-    // needs no snapshot only once it accepts log entries (replicate mode).
+    // During a long transfer, the core may put the follower back into probe mode. The transfer continues until the follower
+    // accepts log entries (replicate mode).
     const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
-    // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
+    // A follower that accepts entries has installed its snapshot, even if its `snapshotEnd` message has not arrived yet.
     for (const [peer, index] of this.sender.indexesBeingSent)
-      if (!laggingPeers.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
+      if (!laggingPeers.has(peer)) this.#retention.recordSnapshotInstalled(peer, index, nowMs);
     const isNeeded = (peer: NodeId, transferTerm: number): boolean => transferTerm === term && laggingPeers.has(peer);
     const { parts, endedTransfers } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
@@ -191,14 +194,14 @@ export class SnapshotTransfer {
    * Passes a snapshot to the core. If its configuration is invalid, the local disk is not to blame, so the snapshot is treated as
    * damaged in transit.
    */
-  #passToCore({ from, term, position, file }: ArrivedSnapshot, nowMs: number): void {
+  #passToCore({ from, term, position, checkpoint }: VerifiedSnapshot, nowMs: number): void {
     let config: Config;
     try {
-      config = parseSnapshotConfig(file.meta);
+      config = parseSnapshotConfig(checkpoint.meta);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
       this.#sendEnd(this.receiver.endTransfer('damaged'));
-      return this.#node.logEvent(1, 'snapshot', `refuses the snapshot of n${from}: ${error.message}`);
+      return this.#node.logEvent(1, 'snapshot', `rejects the snapshot from n${from}: ${error.message}`);
     }
     this.#node.raft.step(nowMs, {
       kind: 'snapshotArrived',
@@ -207,11 +210,11 @@ export class SnapshotTransfer {
   }
 
   #sendEnd(transferEnd: TransferEnd | undefined): void {
-    if (transferEnd !== undefined) this.#node.outbox.add(transferEnd.to, transferEnd.end);
+    if (transferEnd !== undefined) this.#node.outbox.add(transferEnd.to, transferEnd.message);
   }
 
   #finishTransfer({ peer, ok, position, reason }: EndedTransfer, nowMs: number): void {
-    if (ok) this.#retention.recordDelivery(peer, position.index, nowMs);
+    if (ok) this.#retention.recordSnapshotInstalled(peer, position.index, nowMs);
     else this.#node.logEvent(1, 'snapshot', `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`);
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }

@@ -32,7 +32,7 @@ export interface NodePlan {
   /** Name of the cluster, which nodes compare in their handshake. */
   readonly cluster: string;
   /** See `NodeOptions` for this field and the next. */
-  readonly shouldElectAtOnce?: boolean;
+  readonly shouldCampaignOnBootstrap?: boolean;
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
@@ -180,7 +180,7 @@ export interface SentVote {
 }
 
 /** The state of a node after a turn. Instead of the whole log, it has only the changes to the log since the last turn. */
-export interface Observation extends ReturnType<Node['observe']> {
+export interface Observation extends ReturnType<Node['getInvariantState']> {
   /** The index after which the log was truncated, or undefined if it was not truncated. */
   readonly truncatedAfter: LogIndex | undefined;
   /** Entries appended since the last turn, after any truncation, each with its checksum. */

@@ -77,7 +77,7 @@ export class TraceServers {
       if (recoveredNode === undefined)
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
       const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
-      return { ...convertRaftState(recoveredNode.observe()), lastApplied: 0, log, electionTimer: undefined };
+      return { ...convertRaftState(recoveredNode.getInvariantState()), lastApplied: 0, log, electionTimer: undefined };
     }
     const { role, term, deadlineMs, config, last } = observation.raft;
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
@@ -108,7 +108,7 @@ export class TraceServers {
 function convertRaftState({
   raft,
   base,
-}: ReturnType<Node['observe']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE> {
+}: ReturnType<Node['getInvariantState']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE> {
   return {
     role: raft.role,
     currentTerm: raft.term,

@@ -1,6 +1,6 @@
 /** Builds small data directories of both engines, for testing the tools that read a data directory without starting a node. */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { RESTART_RECORD, WRITE_RECORD, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
+import { BASE_RECORD, WRITE_RECORD, encodeBase, encodeWrite } from '../../../src/node/log-replay.ts';
 import { PeerStore } from '../../../src/node/peer-store.ts';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import type { NodeReport } from '../../../src/cli/offline/report.ts';
@@ -77,7 +77,7 @@ export function appendEntries(wal: Wal, hardState: HardState, after: number, ind
 }
 
 function appendRestart(wal: Wal, hardState: HardState): void {
-  wal.append(RESTART_RECORD, 0, [encodeRestart({ hardState, base: { index: 0, term: 0 }, keepLog: true })]);
+  wal.append(BASE_RECORD, 0, [encodeBase({ hardState, base: { index: 0, term: 0 }, keepLog: true })]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {

@@ -10,7 +10,7 @@ import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
 function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'commitMarkerIndex'> {
-  const commitMarkerIndex = node?.observe().raft.commit ?? 0;
+  const commitMarkerIndex = node?.getInvariantState().raft.commit ?? 0;
   const entries = (node?.getLogTail(100_000) ?? []).map((entry) => ({
     index: entry.index,
     term: entry.term,

@@ -1,10 +1,10 @@
 /** Checks that log compaction waits for followers that are catching up from a snapshot, but never indefinitely. */
 import { describe, expect, test } from 'vitest';
-import { LogRetention, type RetentionView } from '../../../src/node/snapshot/log-retention.ts';
+import { LogRetention, type RetentionInputs } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';
 
 /** With this view, the log is compacted up to index 990 unless a follower holds it back. */
-const VIEW: RetentionView = {
+const VIEW: RetentionInputs = {
   nowMs: 0,
   snapshotIndex: 1000,
   trailingEntries: 10,
@@ -43,7 +43,7 @@ describe('LogRetention', () => {
 
   test('waits for no follower if the log is too large for its data or for the disk', () => {
     const retention = new LogRetention();
-    const computeIndex = (view: Partial<RetentionView>): number =>
+    const computeIndex = (view: Partial<RetentionInputs>): number =>
       retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
     // The log may have four times the size of the data, but the limit is at least 2^28 and at most 2^31 bytes.
     expect(computeIndex({ walBytes: 2 ** 28 })).toBe(700);
@@ -64,7 +64,7 @@ describe('LogRetention', () => {
 
   test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
     const retention = new LogRetention();
-    retention.recordDelivery(2, 700, 0);
+    retention.recordSnapshotInstalled(2, 700, 0);
     expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 650)] })).toBe(700);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(750);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(750);
@@ -75,7 +75,7 @@ describe('LogRetention', () => {
   test('forgets a follower that has caught up or is no longer a member', () => {
     for (const peers of [[createPeer(2, 990)], [createPeer(3, 1)]]) {
       const retention = new LogRetention();
-      retention.recordDelivery(2, 700, 0);
+      retention.recordSnapshotInstalled(2, 700, 0);
       expect(retention.computeCompactionIndex({ ...VIEW, peers })).toBe(990);
       expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 800)] })).toBe(990);
     }

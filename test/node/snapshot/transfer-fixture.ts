@@ -99,7 +99,7 @@ export class TransferFixture {
   step(): void {
     this.#deliverDueEnvelopes();
     const event = this.receiver.advance(this.receiverView);
-    if (event !== undefined && 'end' in event) this.#sendEnd(event);
+    if (event !== undefined && 'message' in event) this.#sendEnd(event);
     if (!this.isBusy) this.#install();
     const { parts, endedTransfers } = this.sender.advance(this.nowMs, () => this.isNeeded);
     for (const { to, part } of parts) {
@@ -140,16 +140,16 @@ export class TransferFixture {
   }
 
   #install(): void {
-    const { arrived } = this.receiver;
-    if (arrived === undefined) return;
-    this.#receiverStore.install(arrived.file);
+    const { verified } = this.receiver;
+    if (verified === undefined) return;
+    this.#receiverStore.install(verified.checkpoint);
     this.installCount += 1;
-    this.commit = arrived.position.index;
+    this.commit = verified.position.index;
     this.#sendEnd(this.receiver.endTransfer('installed'));
   }
 
   #sendEnd(transferEnd: TransferEnd | undefined): void {
-    if (transferEnd !== undefined) this.#send(transferEnd.to, transferEnd.end);
+    if (transferEnd !== undefined) this.#send(transferEnd.to, transferEnd.message);
   }
 
   #deliverDueEnvelopes(): void {

@@ -419,7 +419,7 @@ describe('SnapshotReceiver', () => {
     fixture.isBusy = true;
     const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
-    while (fixture.receiver.arrived === undefined) fixture.step();
+    while (fixture.receiver.verified === undefined) fixture.step();
     const sendOffer = (commit: number, index: number): unknown =>
       fixture.receiver.receive(
         1,
@@ -437,7 +437,7 @@ describe('SnapshotReceiver', () => {
     const originalAdvance = fixture.receiver.advance.bind(fixture.receiver);
     fixture.receiver.advance = (view) => {
       const event = originalAdvance(view);
-      return event !== undefined && 'arrived' in event ? fixture.receiver.endTransfer('unreadable') : event;
+      return event !== undefined && 'verified' in event ? fixture.receiver.endTransfer('unreadable') : event;
     };
     expect(fixture.run()).toMatchObject({
       ok: false,

@@ -33,7 +33,7 @@ export class StoreService implements NodeService {
     machine: this.machine,
     wake: () => this.#scheduleWatchDelivery(),
     historyRevisions: 1000,
-    findError: () => undefined,
+    findIsolationError: () => undefined,
   });
 
   get summary(): NodeSummary {

@@ -46,7 +46,7 @@ class Store implements NodeService {
       machine: this.machine,
       wake: () => undefined,
       historyRevisions: 1000,
-      findError: () => undefined,
+      findIsolationError: () => undefined,
     });
   }
 

@@ -169,7 +169,7 @@ export class RealLog {
       canRestoreFromPeers: () => false,
       segmentBytesMax,
     });
-    assert(result.recovered.damage === undefined, 'A power cut has damaged the log');
+    assert(result.recovered.damageReason === undefined, 'A power cut has damaged the log');
     return result;
   }
 }
