@@ -42,7 +42,7 @@ export class BusyHeartbeat {
     const nowMs = env.nowMs();
     if (nowMs < Math.max(this.#lastSentMs, turnMs) + this.#heartbeatMs) return;
     this.#lastSentMs = nowMs;
-    for (const message of raft.keepAlives) outbox.add(message.to, { kind: 'raft', message });
+    for (const message of raft.keepAliveHeartbeats) outbox.add(message.to, { kind: 'raft', message });
     outbox.flush();
   }
 

@@ -16,7 +16,7 @@ import {
 } from '../lib/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { NodeStatus } from '../net/protocol.ts';
-import type { InstalledSnapshot, Write } from '../raft/messages.ts';
+import type { SnapshotToInstall, Write } from '../raft/messages.ts';
 import type { Raft } from '../raft/raft.ts';
 import { readFreeBytes } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -89,7 +89,7 @@ export interface DiskQuotaContext extends EventSink {
   readonly machine: Pick<StateMachine, 'store'>;
   readonly raft: Pick<Raft, 'step'>;
   /** Installs the snapshot that is part of a write. */
-  readonly snapshots: { install(snapshot: InstalledSnapshot): void };
+  readonly snapshots: { install(snapshot: SnapshotToInstall): void };
   /** Tells how much disk space the next snapshot needs. */
   readonly snapshotter: { readonly neededBytes: number };
   /** The time of the current turn, which {@link DiskQuota.reportPersisted} advances after a sync. */

@@ -23,7 +23,7 @@ export class Candidate implements RoleState {
    * Requests the vote of every other voter. For a real election, the caller has already recorded the new term and this node's
    * vote for itself.
    *
-   * @param transfer the heartbeat round in which the leader chose this node as its successor; undefined after an election timeout
+   * @param transfer in a leadership transfer, the heartbeat round in which the leader chose this node as its successor; undefined after an election timeout
    */
   constructor(core: Core, transitions: Transitions, isPreVote: boolean, transfer: LeaderRound | undefined) {
     this.kind = isPreVote ? 'preCandidate' : 'candidate';
@@ -92,7 +92,7 @@ export class Candidate implements RoleState {
   #countVote(message: MessageOf<'voteReply'>): void {
     const core = this.#core;
     const isPreVote = this.kind === 'preCandidate';
-    if (message.isPreVote !== isPreVote) return core.drop(message, 'reply to another round of voting');
+    if (message.isPreVote !== isPreVote) return core.drop(message, 'reply to an earlier pre-vote or election');
     if (message.granted && !core.rules.isCurrentReply(message.term, this.#term)) {
       return core.drop(message, `vote for term ${message.term}, but it is now a candidate for term ${this.#term}`);
     }

@@ -23,11 +23,12 @@ export interface RaftOptions {
    * they are restored.
    */
   readonly lostLog?: LostLog | undefined;
-  /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
+  /** The source of random election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
   readonly random: DelayRandomSource;
+  /** The source of random ids, such as the first id of a follower's read requests. */
   readonly ids: IdRandomSource;
   readonly config?: Partial<RaftConfig> | undefined;
-  /** Only lessons and tests replace the rules. */
+  /** Overrides Raft's safety rules (see rules.ts). Only lessons and tests set this. */
   readonly rules?: Rules | undefined;
 }
 
@@ -43,8 +44,8 @@ export interface RaftConfig {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
   /**
-   * A leader rejects a proposal that would take the size of its uncommitted entries above this limit. It accepts any proposal
-   * while no entry is uncommitted.
+   * A leader rejects a proposal that would take the size of its uncommitted entries above this limit. If all entries are
+   * committed, it accepts a proposal of any size.
    */
   readonly uncommittedBytesMax: number;
   /** Enables lease reads (thesis §6.4.1). All nodes must agree on it, and their clock drift must be within `leaseDrift`. */
@@ -52,8 +53,8 @@ export interface RaftConfig {
   /** The fraction by which the fastest clock may run ahead of the slowest, from 0 to below 1. */
   readonly leaseDrift: number;
   /**
-   * A leader steps down when a disk write takes longer than this. The default is twice `electionMs`, because a write that blocks
-   * the thread also stops the heartbeats, and after that time every follower has started an election.
+   * A leader steps down when a disk write takes longer than this. The default is twice `electionMs`, the longest election
+   * timeout. If a write blocks the thread, and thus the heartbeats, for that long, every follower has started an election anyway.
    */
   readonly storageStallMs: number;
   /** Heartbeats and election timers stop after this much idle time. The value 0 disables quiescence, and so does `leaseReads`. */

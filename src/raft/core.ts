@@ -1,5 +1,5 @@
 /**
- * The state that all roles of a replica share: identity, term and vote, the log, the time of the current step, and the output. A
+ * The state that all roles of a replica share: identity, term and vote, the log, the time of the current step, and the output for the host (the code that runs the core, see raft.ts). A
  * message that depends on a write is held back until that write is durable.
  */
 import { assert, unreachable } from '../lib/assert.ts';
@@ -13,7 +13,7 @@ import { type Config, type Quorums, bootstrapConfig, isVoter, listMembers } from
 import type {
   Event,
   HardState,
-  InstalledSnapshot,
+  SnapshotToInstall,
   LeaderRound,
   LogMark,
   LogPosition,
@@ -29,7 +29,7 @@ import type { RoleCause } from './role-cause.ts';
 import { RULES, type Rules } from './rules.ts';
 
 /** A node with a slow disk lets other nodes campaign first. This backoff lasts this many election timeouts. */
-const BACKOFF_ELECTIONS = 10;
+const BACKOFF_ELECTION_TIMEOUTS = 10;
 /** While a node lets others campaign first, its election timeout is longer by this multiple of `electionMs`. */
 const BACKOFF_TIMEOUT_OFFSET = 2;
 
@@ -64,7 +64,7 @@ export interface Transitions {
 /** One role of a replica, with the state that only this role needs. */
 export interface RoleState {
   readonly kind: Role;
-  /** The time at which this replica last had proof of a live leader, or -Infinity if it never had. */
+  /** The last time at which this replica knew that a leader was alive, or -Infinity if there was no such time. */
   readonly leaderContactMs: number;
   /** Handles a message of the current term. */
   receive(message: RoleMessage): void;
@@ -72,7 +72,7 @@ export interface RoleState {
   onTimeout(): void;
   /** Ends quiescence and restarts the timer of this replica. */
   wake(reason: string): void;
-  /** Sends pending messages. It is called before the host takes the output. */
+  /** Sends pending messages. It is called before the host drains the output. */
   flush?(): void;
   /** Called when the replica leaves this role. */
   failPendingRequests?(): void;
@@ -111,7 +111,10 @@ export class Core {
   /** Until this time the node lets other nodes campaign first, because its disk is slow. */
   #backoffUntilMs = -Infinity;
 
-  /** The part of the log that the disk has lost. It is cleared once the rule `mustAbstain` no longer applies. */
+  /**
+   * The part of the log that the disk has lost. It is cleared once this node no longer has to abstain from elections (see
+   * `Rules.mustAbstain`).
+   */
   #lostLog: LostLog | undefined;
   /** Whether the next write must persist `#lostLog`. */
   #isLossUnsaved = false;
@@ -120,12 +123,12 @@ export class Core {
   #vote: NodeId;
   #hasHardStateChanged = false;
   /** A received snapshot that the next write passes to the host. */
-  #pendingSnapshot: InstalledSnapshot | undefined;
+  #pendingSnapshot: SnapshotToInstall | undefined;
   /** The sequence number of the last write that was given to the host. */
   #lastSeq = 0;
   #persistedSeq = 0;
   /** Whether this node has never run before. */
-  readonly #isFresh: boolean;
+  readonly #isFirstStart: boolean;
   /** The writes that were given to the host and are not yet reported as durable, oldest first. */
   #pendingWrites: {
     readonly seq: number;
@@ -146,7 +149,7 @@ export class Core {
     const { id, voters, hardState, base, entries, rules = RULES } = options;
     this.config = resolveRaftConfig(options.config ?? {});
     const { heartbeatMs, electionMs, leaseDrift } = this.config;
-    assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
+    assert(heartbeatMs * 2 <= electionMs, 'heartbeatMs must be at most half of electionMs');
     assert(leaseDrift >= 0 && leaseDrift < 1, 'leaseDrift must be at least 0 and below 1');
     const { leaseReads, preVote, checkQuorum, stickiness } = this.config;
     assert(
@@ -160,14 +163,14 @@ export class Core {
     this.#ids = options.ids;
     this.nowMs = options.nowMs;
     this.#lostLog = options.lostLog;
-    if (this.log.config.voters.length === 0) this.markNotInitialMember();
+    if (this.log.config.voters.length === 0) this.markAsJoining();
     this.durableHardState = hardState;
     this.#term = hardState.term;
     this.#vote = rules.voteAfterRestart(hardState.vote);
     this.applyingIndex = rules.appliedAfterRestart(this.log.base.index, this.log.last.index);
-    assert(this.#term >= this.log.last.term, 'The log is ahead of the term');
-    this.#isFresh = hardState.term === 0 && this.log.last.index === 0;
-    this.stickiness = new LeaderStickiness(this, this.#isFresh);
+    assert(this.#term >= this.log.last.term, 'The last log entry has a later term than the current term');
+    this.#isFirstStart = hardState.term === 0 && this.log.last.index === 0;
+    this.stickiness = new LeaderStickiness(this, this.#isFirstStart);
   }
 
   /** The groups of voters, each of which must agree by a majority. */
@@ -176,9 +179,9 @@ export class Core {
   }
 
   /**
-   * Whether this node is the only voter, and that configuration is committed. Then no other node can be elected without this
-   * node's vote. It is false while the node abstains (rule `mustAbstain`), because the node may be replaying an old part of the
-   * log, in which it was the only voter.
+   * Whether this node is the only voter in a committed configuration. Then no other node can be elected without this node's vote.
+   * It is false while the node abstains from elections. Such a node is still restoring its log, so its configuration may be
+   * outdated.
    */
   get isOnlyVoter(): boolean {
     const { last, commit, configIndex } = this.log;
@@ -216,27 +219,31 @@ export class Core {
     const lostLog = this.#lostLog;
     const { last } = this.log;
     if (lostLog === undefined || !this.rules.mustAbstain(lostLog, last)) return undefined;
-    if (lostLog.term === Infinity) return 'it waits to be added, and may have been a member before';
+    if (lostLog.term === Infinity)
+      return 'it is waiting to be added to the cluster, and may be a former member that lost its disk';
     const lostEntriesText = Number.isFinite(lostLog.index)
       ? `entries up to ${lostLog.index}`
       : `entries of terms up to ${lostLog.term}`;
     return `it has lost ${lostEntriesText} that it may have acknowledged, and its log ends at ${last.index}`;
   }
 
-  /** Makes this node abstain from elections if its log is empty, because it may be a former member that lost its disk. */
-  markNotInitialMember(): void {
-    if (this.log.last.index === 0) this.#lostLog ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
+  /**
+   * Records that this node is joining an existing cluster. If its log is empty, it abstains from elections, because it may be a
+   * former member that lost its disk.
+   */
+  markAsJoining(): void {
+    if (this.log.last.index === 0) this.#lostLog ??= this.rules.assumedLostLogOnJoin(AFTER_EVERY_LOG);
   }
 
   /**
-   * Records the position from which a leader begins to replicate to this node's empty log (rule `lostBeforeJoining`). The next
-   * write persists it.
+   * Records the position from which a leader begins to replicate to this node's empty log. The node abstains from elections until
+   * its log has reached that position (see `Rules.lostBeforeJoining`). The next write persists the position.
    */
-  recordJoin(position: LogPosition): void {
+  recordJoinPosition(position: LogPosition): void {
     const lostLog = this.#lostLog;
     if (lostLog === undefined || this.log.last.index > 0) return;
     if (lostLog.term < Infinity && !this.rules.mustAbstain(position, lostLog)) return;
-    this.#lostLog = this.rules.lostBeforeJoining(position);
+    this.#lostLog = this.rules.assumedLostLogOnJoin(position);
     this.#isLossUnsaved = true;
   }
 
@@ -254,7 +261,7 @@ export class Core {
   }
 
   /** Lets this node vote again once its log is at least as up to date as the log that it lost. */
-  #clearRestoredLoss(): void {
+  #clearLostLogIfRestored(): void {
     if (this.abstainReason !== undefined) return;
     this.#lostLog = undefined;
     if (!isVoter(this.log.config, this.id)) return;
@@ -267,7 +274,7 @@ export class Core {
   /** Restarts the election timer with a new random timeout, so that split votes do not repeat (§5.2). */
   resetElectionTimer(): void {
     const { electionMs, timeoutOffset, timeoutSpread } = this.config;
-    // The offset and a slow disk change only how long a node waits, never whether it may win.
+    // The offset affects only how long a node waits before it campaigns, so it cannot affect safety.
     let offset = timeoutOffset;
     if (this.isExhausted || this.nowMs < this.#backoffUntilMs) offset += BACKOFF_TIMEOUT_OFFSET;
     this.deadlineMs = this.nowMs + electionMs * (1 + offset + timeoutSpread * this.#random.fraction());
@@ -302,13 +309,13 @@ export class Core {
   }
 
   /**
-   * Lets other nodes campaign first, for {@link BACKOFF_ELECTIONS} election timeouts.
+   * Lets other nodes campaign first, for {@link BACKOFF_ELECTION_TIMEOUTS} election timeouts.
    *
    * @returns false if this node was already doing so
    */
   backOff(): boolean {
     const isNew = this.nowMs >= this.#backoffUntilMs;
-    this.#backoffUntilMs = this.nowMs + BACKOFF_ELECTIONS * this.config.electionMs;
+    this.#backoffUntilMs = this.nowMs + BACKOFF_ELECTION_TIMEOUTS * this.config.electionMs;
     return isNew;
   }
 
@@ -318,19 +325,19 @@ export class Core {
   }
 
   /**
-   * Replies to a leader, whose lease may depend on the reply: by replying, this node promises not to vote for an election
-   * timeout. A restarted node keeps that promise, but a node that has never run before votes at once. So with lease reads, a new
-   * node holds the reply until its first write is durable. Otherwise it could crash, restart as if it had never run, and break
-   * the promise.
+   * Sends a reply to the leader. With lease reads, the reply is a promise not to vote for one election timeout.
+   *
+   * To keep that promise across a crash, a node waits before it votes after a restart. A node with an empty disk does not wait,
+   * because it assumes that it has never run. So on its first start, a node holds the reply until its first write is durable.
    */
   replyToLeader(to: NodeId, body: MessageBody): void {
-    if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
+    if (this.config.leaseReads && this.#isFirstStart && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
     else this.send(to, body);
   }
 
   /**
    * Sends a message once all changes so far are durable, as votes and acknowledgements require. The message is dropped if the
-   * term has changed by then, since replies to an old term are ignored.
+   * term has changed by then, since the recipient would ignore it.
    */
   sendWhenDurable(to: NodeId, body: MessageBody, term: Term = this.#term): void {
     this.#heldMessages.hold(withHeader(body, this.id, to, term));
@@ -359,9 +366,8 @@ export class Core {
 
   /** Replaces the beginning of the log with a snapshot. The next write passes the snapshot to the host. */
   installSnapshot(position: LogPosition, config: Config, keepLog: boolean): void {
-    // The log on disk may differ from the log in memory in two ways. The entries that match the snapshot may not have been given
-    // to the host yet. Or the next write may already contain a snapshot that discards the log. In both cases the log on disk must
-    // be discarded.
+    // The log on disk may have to be discarded even if the log in memory is kept. That is the case if the entries that match the
+    // snapshot have not been given to the host yet, or if an earlier pending snapshot already discards the log.
     const keepsLogOnDisk =
       keepLog && this.log.isWriteIssued(position.index + 1) && this.#pendingSnapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
@@ -392,7 +398,10 @@ export class Core {
     return slowestWriteMs;
   }
 
-  /** Stops this replica and keeps its data, because the log of `leader` shows that acknowledged writes are lost. */
+  /**
+   * Stops this replica because its log and the log of `leader` have diverged, which means that acknowledged writes are lost. The
+   * data stays on disk for a repair.
+   */
   stopOnDivergence(leader: NodeId, reason: string): void {
     this.emitEvent({ kind: 'corruption', leader, reason });
     this.fail();
@@ -408,7 +417,7 @@ export class Core {
 
   /** Takes all output since the last call, except {@link messagesToSelf}. Returns undefined if there is none. */
   takeOutput(): Output | undefined {
-    if (this.#lostLog !== undefined) this.#clearRestoredLoss();
+    if (this.#lostLog !== undefined) this.#clearLostLogIfRestored();
     const write = this.#takeWrite();
     if (!this.#heldMessages.isEmpty) {
       this.#heldMessages.assignWrite(this.#lastSeq, this.rules.canSendReply(this.#lastSeq, this.#persistedSeq));
@@ -449,7 +458,7 @@ export class Core {
     this.#hasHardStateChanged = false;
     this.#isLossUnsaved = false;
     this.#pendingSnapshot = undefined;
-    const mark = this.log.mark;
+    const mark = this.log.verifiedMark;
     const hardState = { term: this.#term, vote: this.#vote, commit: this.log.commit };
     this.#pendingWrites.push({ seq: this.#lastSeq, mark, hardState, issuedMs: this.nowMs });
     return { seq: this.#lastSeq, mark, snapshot, hardState, lostLog, append };
@@ -474,8 +483,8 @@ export class Core {
 }
 
 /**
- * Adds the header to a message. The frequent kinds are written out field by field: copying an object whose shape V8 does not
- * know costs more than the rest of a step.
+ * Adds the header to a message. The frequent kinds are copied field by field for speed: in V8, spreading an object of unknown
+ * shape costs more than the rest of `Raft.step`.
  */
 export function withHeader(body: MessageBody, from: NodeId, to: NodeId, term: Term): Message {
   switch (body.kind) {

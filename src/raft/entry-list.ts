@@ -6,7 +6,7 @@
 import { at } from '../lib/assert.ts';
 import { type Entry, type Term, readEntry, readEntrySize, readEntryTerm } from './entry.ts';
 
-/** Behaves like an array of entries, indexed from 0. It keeps the chunks of its entries alive. */
+/** Behaves like an array of entries, indexed from 0. A chunk is not garbage collected while the list has an entry in it. */
 export class EntryList {
   readonly #chunks: Uint8Array[] = [];
   readonly #starts: number[] = [];

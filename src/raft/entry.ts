@@ -25,8 +25,8 @@ export type EntryKind = 'noop' | 'command' | 'config';
 const KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
 /**
- * An immutable log entry. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk. The entry stores offsets,
- * because a separate `Uint8Array` view would cost more memory than the rest of the entry.
+ * An immutable log entry. Its bytes are `chunk[start..end)`, where `chunk` is a buffer that neighbouring entries share. The entry
+ * stores offsets, because a separate `Uint8Array` view would cost more memory than the rest of the entry.
  */
 export class Entry {
   readonly term: Term;
@@ -76,8 +76,8 @@ export function makeEntry(fields: {
   return new Entry(term, index, kind, encoded, 0, encoded.length);
 }
 
-/** Creates command entries from index `first` on. They share one chunk, so they are sent and written without a copy. */
-export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
+/** Creates command entries, starting at `firstIndex`. They share one chunk, so they are sent and written without a copy. */
+export function makeCommands(term: Term, firstIndex: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
   let totalBytes = 0;
   for (const payload of payloads) totalBytes += ENTRY_HEADER_BYTES + payload.length;
   const bytes = new Uint8Array(totalBytes);
@@ -85,7 +85,7 @@ export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uin
   const entries: Entry[] = [];
   let offset = 0;
   for (const payload of payloads) {
-    const index = first + entries.length;
+    const index = firstIndex + entries.length;
     const end = offset + ENTRY_HEADER_BYTES + payload.length;
     writeEntry(view, bytes, offset, term, index, 'command', payload);
     entries.push(new Entry(term, index, 'command', bytes, offset, end));

@@ -15,7 +15,7 @@ export const READS_MAX = 1_048_576;
 const IDS_PER_BOOT = 2 ** 20;
 
 interface ReadRequest {
-  readonly ids: readonly number[];
+  readonly readIds: readonly number[];
   sentMs: number;
 }
 
@@ -57,8 +57,8 @@ export class FollowerReads {
     const request = this.#requests.get(id);
     if (request === undefined) return;
     this.#requests.delete(id);
-    this.waitingCount -= request.ids.length;
-    for (const readId of request.ids) this.#core.reportOutcome({ id: readId, ok: true, kind: 'readable', index });
+    this.waitingCount -= request.readIds.length;
+    for (const readId of request.readIds) this.#core.reportOutcome({ id: readId, ok: true, kind: 'readable', index });
   }
 
   /** Resends pending requests when a heartbeat arrives, since a request or its reply may have been lost. */
@@ -71,14 +71,17 @@ export class FollowerReads {
     }
   }
 
-  /** Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before output is taken. */
+  /**
+   * Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before the host drains the
+   * output.
+   */
   flush(): void {
     this.#rejectIfLeaderChanged();
     if (this.#queuedReadIds.length === 0 || this.#requests.size >= REQUESTS_MAX) return;
     this.#nextId ??= this.#core.randomId() * IDS_PER_BOOT;
     const id = this.#nextId;
     this.#nextId += 1;
-    this.#requests.set(id, { ids: this.#queuedReadIds, sentMs: this.#core.nowMs });
+    this.#requests.set(id, { readIds: this.#queuedReadIds, sentMs: this.#core.nowMs });
     this.#queuedReadIds = [];
     this.#core.send(this.#leader, { kind: 'readRequest', id });
   }
@@ -86,7 +89,7 @@ export class FollowerReads {
   #rejectIfLeaderChanged(): void {
     const { leader, term } = this.#core;
     if (this.waitingCount === 0 || (leader === this.#leader && term === this.#term)) return;
-    const ids = [...this.#requests].flatMap(([, request]) => request.ids).concat(this.#queuedReadIds);
+    const ids = [...this.#requests].flatMap(([, request]) => request.readIds).concat(this.#queuedReadIds);
     this.#requests = new InFlightMap();
     this.#queuedReadIds = [];
     this.waitingCount = 0;

@@ -6,7 +6,7 @@ import type { FollowerReads } from './follower-reads.ts';
 import { decodeConfig, describeConfig, listMembers } from './membership.ts';
 import type { Round, ReceivedSnapshot } from './messages.ts';
 
-const NOT_CONSECUTIVE = 'the entries do not follow one another';
+const NOT_CONSECUTIVE = 'the entries have invalid indexes or terms';
 
 export class Follower implements RoleState {
   readonly kind = 'follower';
@@ -58,7 +58,7 @@ export class Follower implements RoleState {
     this.recordLeaderContact(snapshot.from, 0);
     const core = this.#core;
     const { position } = snapshot;
-    core.recordJoin(position);
+    core.recordJoinPosition(position);
     if (core.rules.shouldInstallSnapshot(position.index, core.log.commit)) {
       const keepLog = core.rules.shouldKeepLogAfterSnapshot(core.log.term(position.index), position.term);
       core.installSnapshot(position, snapshot.config, keepLog);
@@ -69,7 +69,7 @@ export class Follower implements RoleState {
         index: position.index,
         reason: keepLog
           ? 'the log matches the snapshot and continues after it'
-          : 'the log was too far behind and starts over',
+          : 'the log was too far behind and is discarded',
       });
     }
     this.#acknowledge(snapshot.from, core.log.commit, 0);
@@ -110,7 +110,7 @@ export class Follower implements RoleState {
     // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election (§5.2).
     this.recordLeaderContact(from, round);
     // Commit only entries that an append from this leader has verified, because later entries may be from an old leader.
-    this.#commitTo(core.rules.heartbeatCommit(commit, core.log.mark, core.term));
+    this.#commitTo(core.rules.heartbeatCommit(commit, core.log.verifiedMark, core.term));
     if (round === 0) return;
     // A reply would wake the leader, so it is sent only if this follower cannot quiesce.
     if (message.quiesce === true && this.#canQuiesce(commit)) return this.#quiesce(round);
@@ -163,7 +163,7 @@ export class Follower implements RoleState {
     // and leaves its own log untouched.
     const conflictingEntry = this.#findCommittedConflict(entries);
     if (conflictingEntry !== undefined) return this.#stopOnConflict(from, conflictingEntry);
-    this.#core.recordJoin(prev);
+    this.#core.recordJoinPosition(prev);
     // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries
     // before the base of the log (its last compacted entry) are committed, so the leader has the same ones (Leader Completeness,
     // §5.4.3).
@@ -177,7 +177,8 @@ export class Follower implements RoleState {
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.emitEvent({ kind: 'reject', peer: from, reason });
       const rejection = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
-      // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
+      // If this node has lost entries, the rejection makes the leader lower its match index. So the record of the loss must be
+      // durable before the rejection is sent.
       if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, rejection);
       return this.#core.sendWhenDurable(from, { ...rejection, hasLostEntries: true });
     }
@@ -194,7 +195,7 @@ export class Follower implements RoleState {
       ownLastIndex,
     });
     this.#commitTo(rules.followerCommit(message.commit, verifiedIndex, log.last.index));
-    // The leader counts this copy towards a majority, so the reply waits until the entries are durable.
+    // The leader counts this acknowledgement towards a majority, so the reply waits until the entries are durable.
     this.#acknowledge(from, Math.max(verifiedIndex, log.base.index), round);
   }
 
@@ -211,14 +212,15 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
-    const { acceptedTerm, index: verifiedIndex } = core.log.mark;
-    if (acceptedTerm === term && verifiedIndex >= index) return core.drop(message, 'it has these entries again');
+    const { acceptedTerm, index: verifiedIndex } = core.log.verifiedMark;
+    if (acceptedTerm === term && verifiedIndex >= index)
+      return core.drop(message, 'the lost entries are already restored');
     if (core.recordLoss({ index, term }))
       core.emitEvent({
         kind: 'logLoss',
         node: core.id,
         index,
-        reason: `reported by n${from}, which sends them again; until then it does not vote`,
+        reason: `reported by n${from}, which will resend them; this node does not vote until they are restored`,
       });
   }
 
@@ -250,8 +252,8 @@ export class Follower implements RoleState {
 
   #stopOnConflict(leader: NodeId, { index, term }: Entry): void {
     const ownTerm = this.#core.log.term(index);
-    const committedEntryText = ownTerm === undefined ? 'another one' : `one of term ${ownTerm}`;
-    const reason = `entry ${index} of term ${term} in the log of n${leader} stands where ${committedEntryText} is committed here`;
+    const committedEntryText = ownTerm === undefined ? 'a committed entry' : `a committed entry of term ${ownTerm}`;
+    const reason = `entry ${index} of term ${term} in the log of n${leader} conflicts with ${committedEntryText} on this node`;
     this.#core.stopOnDivergence(leader, reason);
   }
 
@@ -264,7 +266,7 @@ export class Follower implements RoleState {
     const { config, configIndex } = log;
     const isRolledBack = configIndex < previousIndex;
     const reason = isRolledBack
-      ? `entry ${previousIndex} was cut, so the members are again ${describeConfig(config)}`
+      ? `entry ${previousIndex} was truncated, so the members revert to ${describeConfig(config)}`
       : `received from n${leader}: ${describeConfig(config)}`;
     const phase = isRolledBack ? 'rolledBack' : 'appended';
     this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase, reason });

@@ -1,7 +1,7 @@
 /**
- * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. If several messages
- * with the same purpose wait for the same write, only the newest is kept. This bounds the number of held messages, however slow
- * the disk is.
+ * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. If several messages of
+ * the same kind, recipient and term wait for the same write, they are merged into one. This bounds the number of held messages,
+ * however slow the disk is.
  */
 import type { NodeId, Term } from './entry.ts';
 import type { Message } from './messages.ts';
@@ -39,8 +39,8 @@ export class HeldMessages {
   }
 
   /**
-   * Assigns write `seq` to the messages that were held since the last call. If that write is not durable yet, each of these
-   * messages replaces an earlier message with the same purpose.
+   * Makes the messages that were held since the last call wait for write `seq`. If that write is not durable yet, each message is
+   * merged with any earlier message that it supersedes (see {@link canReplace}).
    */
   assignWrite(seq: number, isDurable: boolean): void {
     const first = this.#queue.findIndex((held) => held.seq === undefined);
@@ -98,7 +98,10 @@ function canReplace(later: Message, earlier: Message): boolean {
   return true;
 }
 
-/** Merges two messages with the same purpose. Appends may have arrived out of order, so the highest index and round are kept. */
+/**
+ * Merges a message with an earlier one that it supersedes. Appends may have arrived out of order, so the highest index and round
+ * are kept.
+ */
 function mergeMessages(earlier: Message, later: Message): Message {
   if (earlier.kind === 'appendReply' && later.kind === 'appendReply') {
     const match = Math.max(earlier.match, later.match);

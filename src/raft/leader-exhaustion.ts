@@ -4,7 +4,7 @@
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
-import { listSuccessors } from './membership.ts';
+import { listPossibleSuccessors } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { isMajority } from './quorum.ts';
 
@@ -31,11 +31,11 @@ export class ExhaustionTracker {
   }
 
   /**
-   * Returns how long this node has been unable to write while a majority of other nodes can, or 0 if that is not the case. It
-   * must be called at each heartbeat. Nodes that share a disk notice freed space at slightly different times, so a short duration
-   * is no reason to step down.
+   * Returns how long this node has been unable to write while a majority of other nodes could, or 0 if that is not the case now.
+   * It must be called at each heartbeat. The caller steps down only after a while, because nodes that share a disk notice freed
+   * space at slightly different times.
    */
-  measureLoneExhaustionMs(): number {
+  measureOwnExhaustionMs(): number {
     const { isExhausted, nowMs } = this.#core;
     this.#othersCanWriteSinceMs =
       isExhausted && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
@@ -45,7 +45,7 @@ export class ExhaustionTracker {
   get #canOthersWrite(): boolean {
     const { id, log, quorums, rules } = this.#core;
     const canWrite = (voter: NodeId): boolean => voter !== id && this.#canWrite(voter);
-    return rules.canOthersFormWriteQuorum(quorums, canWrite) && listSuccessors(log.config, id).length > 0;
+    return rules.canOthersFormWriteQuorum(quorums, canWrite) && listPossibleSuccessors(log.config, id).length > 0;
   }
 
   /**

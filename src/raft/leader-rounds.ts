@@ -1,7 +1,7 @@
 /**
- * The heartbeat rounds of a leader, and the features that depend on them: linearizable reads at the leader and at followers
- * (thesis §6.4), the lease (§6.4.1), and check-quorum (§6.2). Every heartbeat and append carries the number of the newest round.
- * A reply proves that its sender still followed this leader after the round began.
+ * The heartbeat rounds of a leader. A round is one numbered broadcast of heartbeats. Every heartbeat and append carries the
+ * number of the newest round, so a reply proves that its sender still followed this leader after the round began. Three features
+ * rely on this: linearizable reads (thesis §6.4), the leader's lease (§6.4.1), and check-quorum (§6.2).
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -10,10 +10,10 @@ import type { ReadMode, Round } from './messages.ts';
 import { type Progress, getProgress } from './progress.ts';
 
 /**
- * The maximum number of open rounds, which no majority has acknowledged yet. At this limit, reads do not begin a new round, but
- * wait for the next heartbeat.
+ * The maximum number of rounds that no majority has acknowledged yet. At this limit, reads do not begin a new round, but wait for
+ * the next heartbeat.
  */
-const OPEN_ROUNDS_MAX = 64;
+const UNCONFIRMED_ROUNDS_MAX = 64;
 /** The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat them. */
 const REQUESTS_MAX = 4_096;
 
@@ -32,15 +32,15 @@ export class LeaderRounds {
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   newestRound: Round = 0;
   /** The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that time. */
-  quorumSentMs: number;
+  confirmedRoundSentMs: number;
   /** Until this time, check-quorum does not count missing replies against the leader. */
   #graceUntilMs = -Infinity;
   /** When the lease expires, or -Infinity if there is no lease. */
   leaseUntilMs: number = -Infinity;
-  /** Whether `timeoutNow` was sent to the target of a transfer. No new round begins while this is set. */
-  isFrozen = false;
+  /** Whether new rounds are suspended, because `timeoutNow` was sent to the target of a leadership transfer. */
+  isSuspended = false;
   /** The rounds that no majority has acknowledged yet, oldest first. */
-  #openRounds: { readonly round: Round; readonly sentMs: number }[] = [];
+  #unconfirmedRounds: { readonly round: Round; readonly sentMs: number }[] = [];
   /** The newest round at the time of the last transfer. No lease is based on this round or an earlier one. */
   #transferRound: Round = 0;
   /** The pending reads, in the order of their rounds. */
@@ -52,7 +52,7 @@ export class LeaderRounds {
     this.#core = core;
     this.#progress = progress;
     this.noopIndex = noopIndex;
-    this.quorumSentMs = core.nowMs;
+    this.confirmedRoundSentMs = core.nowMs;
   }
 
   get hasReads(): boolean {
@@ -60,14 +60,14 @@ export class LeaderRounds {
   }
 
   /**
-   * When a majority was last known to follow this leader, for check-quorum. If the leader's own process was paused and sent
-   * nothing, that must not count against the followers. So the result is never earlier than one heartbeat interval before the
-   * oldest unacknowledged round was sent.
+   * The time from which check-quorum measures the followers' silence. It is normally the send time of the last confirmed round.
+   * But if the leader's own process was paused and sent nothing, the followers are not to blame. So the time is at least the send
+   * time of the oldest unconfirmed round, minus one heartbeat interval.
    */
   get quorumContactMs(): number {
     const { nowMs, config } = this.#core;
-    const sentMs = (this.#openRounds[0]?.sentMs ?? nowMs) - config.heartbeatMs;
-    return Math.max(this.quorumSentMs, sentMs, this.#graceUntilMs);
+    const sentMs = (this.#unconfirmedRounds[0]?.sentMs ?? nowMs) - config.heartbeatMs;
+    return Math.max(this.confirmedRoundSentMs, sentMs, this.#graceUntilMs);
   }
 
   /** Tells check-quorum not to expect replies before `untilMs`. See the `busy` input in messages.ts. */
@@ -86,8 +86,9 @@ export class LeaderRounds {
     stickiness.recordRound(term, this.newestRound);
     // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe: reads do not
     // need old rounds, and leases are disabled without check-quorum.
-    if (!config.checkQuorum && this.#openRounds.length >= OPEN_ROUNDS_MAX) this.#openRounds.shift();
-    this.#openRounds.push({ round: this.newestRound, sentMs: nowMs });
+    if (!config.checkQuorum && this.#unconfirmedRounds.length >= UNCONFIRMED_ROUNDS_MAX)
+      this.#unconfirmedRounds.shift();
+    this.#unconfirmedRounds.push({ round: this.newestRound, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
     this.confirmRounds();
@@ -144,12 +145,11 @@ export class LeaderRounds {
   }
 
   /**
-   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link unfreeze}, since voters that heard
-   * a later round would reject the target. A lease may no longer be based on any round so far, for the reason given in
-   * leader-stickiness.ts.
+   * Suspends new rounds until {@link resume} is called, because `timeoutNow` is being sent to the target of a transfer. Voters
+   * that heard a later round would reject the target. The rounds so far can no longer support a lease (see leader-stickiness.ts).
    */
-  freeze(): void {
-    this.isFrozen = true;
+  suspend(): void {
+    this.isSuspended = true;
     this.#transferRound = this.newestRound;
     if (!this.#core.rules.canBaseLeaseOnRound(this.newestRound, this.#transferRound)) this.leaseUntilMs = -Infinity;
   }
@@ -158,22 +158,22 @@ export class LeaderRounds {
    * Resumes rounds after an aborted transfer or after quiescence. No round began meanwhile, so check-quorum must not count the
    * missing replies.
    */
-  unfreeze(): void {
+  resume(): void {
     const { nowMs, config } = this.#core;
-    this.isFrozen = false;
-    this.quorumSentMs = Math.max(this.quorumSentMs, nowMs - config.heartbeatMs);
+    this.isSuspended = false;
+    this.confirmedRoundSentMs = Math.max(this.confirmedRoundSentMs, nowMs - config.heartbeatMs);
   }
 
-  /** Drops the open rounds when the cluster quiesces, since followers will not reply to them. */
-  dropOpenRounds(): void {
-    this.#openRounds = [];
+  /** Drops the unconfirmed rounds when the cluster quiesces, since followers will not reply to them. */
+  dropUnconfirmedRounds(): void {
+    this.#unconfirmedRounds = [];
   }
 
-  /** Begins one round for all new reads. It is called before output is taken. */
+  /** Begins one round for all new reads. It is called before the host drains the output. */
   flush(): void {
     const last = this.#reads.at(-1);
-    if (last === undefined || last.round <= this.newestRound || this.isFrozen) return;
-    if (this.#openRounds.length < OPEN_ROUNDS_MAX) this.startRound();
+    if (last === undefined || last.round <= this.newestRound || this.isSuspended) return;
+    if (this.#unconfirmedRounds.length < UNCONFIRMED_ROUNDS_MAX) this.startRound();
   }
 
   /**
@@ -186,24 +186,26 @@ export class LeaderRounds {
     this.#reads = [];
   }
 
-  /** Closes the rounds that a majority has acknowledged, renews the lease and completes the confirmed reads. */
+  /**
+   * Confirms the rounds that a majority has acknowledged, renews the lease, and completes the reads that waited for those rounds.
+   */
   confirmRounds(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;
-    if (this.#openRounds.length === 0 && this.#reads.length === 0) return;
+    if (this.#unconfirmedRounds.length === 0 && this.#reads.length === 0) return;
     const confirmedRound = rules.confirmedRound(quorums, (voter) =>
       voter === id ? this.newestRound : getProgress(this.#progress, voter).ackedRound,
     );
     let completedCount = 0;
-    for (const { round, sentMs } of this.#openRounds) {
+    for (const { round, sentMs } of this.#unconfirmedRounds) {
       if (round > confirmedRound) break;
-      this.quorumSentMs = sentMs;
+      this.confirmedRoundSentMs = sentMs;
       if (config.leaseReads && rules.canBaseLeaseOnRound(round, this.#transferRound)) {
         const { electionMs, leaseDrift: drift } = config;
         this.leaseUntilMs = rules.leaseExpiry({ sentMs, confirmedMs: nowMs, electionMs, drift });
       }
       completedCount += 1;
     }
-    if (completedCount > 0) this.#openRounds.splice(0, completedCount);
+    if (completedCount > 0) this.#unconfirmedRounds.splice(0, completedCount);
     this.#completeReads(confirmedRound);
   }
 

@@ -8,8 +8,8 @@
  *
  * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a voter v with
  * Q.
- * - If v heard the later round first, it rejects the request, which names the lower round R. The voter v may be L itself, which
- *   counts the rounds that it has begun, or the target, whose own vote obeys the same rule.
+ * - If v heard the later round first, it rejects the request, which names the lower round R. This also holds if v is L, which
+ *   treats its own rounds as heard, or if v is the target, which checks its own vote in the same way.
  * - If v voted first, it is in term T + 1. It never acknowledges the round of term T, so it is not a member of Q.
  * - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
  *
@@ -54,8 +54,8 @@ export class LeaderStickiness {
   }
 
   /**
-   * Records that this replica has begun `round` as the leader of `term`, or has heard of it. This alone is not a promise not to
-   * vote.
+   * Records that this replica has begun `round` as the leader of `term`, or has received a message of that round. Unlike
+   * {@link recordLeaderContact}, this does not make the replica withhold its vote for an election timeout.
    */
   recordRound(term: Term, round: Round): void {
     if (term < this.#term) return;
@@ -66,7 +66,7 @@ export class LeaderStickiness {
   /**
    * Returns why this replica must not vote now, or undefined if it may.
    *
-   * @param roleContactMs when its current role last had proof of a live leader
+   * @param roleContactMs the last time at which this replica, in its current role, knew that a leader was alive
    * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
@@ -74,12 +74,12 @@ export class LeaderStickiness {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
     if (nowMs < this.#noVoteUntilMs) {
-      return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised its vote before`;
+      return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised not to vote before the restart`;
     }
     const lastHeardRound = { term: this.#term, round: this.#round };
     if (transfer !== undefined && rules.canBypassLease({ term, transfer, lastHeardRound })) return undefined;
     const leaderContactMs = leaseReads
-      ? rules.promisedMs({ roleContactMs, anyContactMs: this.#lastContactMs })
+      ? rules.lastLeaderContactMs({ roleContactMs, anyContactMs: this.#lastContactMs })
       : roleContactMs;
     if (!rules.hasLiveLeader({ nowMs, leaderContactMs, electionMs })) return undefined;
     return `heard from the leader ${Math.round(nowMs - leaderContactMs)} ms ago`;

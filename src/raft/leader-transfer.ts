@@ -9,7 +9,7 @@ import type { NodeId } from './entry.ts';
 import type { ExhaustionTracker } from './leader-exhaustion.ts';
 import type { LeaderRounds } from './leader-rounds.ts';
 import type { Rejection, Role, TransferProblem } from './messages.ts';
-import { listMembers, listSuccessors } from './membership.ts';
+import { listMembers, listPossibleSuccessors } from './membership.ts';
 import { type Progress, getProgress } from './progress.ts';
 
 /** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
@@ -53,19 +53,19 @@ export class LeaderTransfer {
     assert(this.#core.pendingTransfer === undefined, 'Another transfer is pending');
     this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
     const match = this.#progress.get(target)?.match ?? 0;
-    const reason = `requested; it holds ${match} of ${log.last.index} entries`;
+    const reason = `transfer requested; the target has ${match} of ${log.last.index} entries`;
     this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', reason });
   }
 
-  /** Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before output is taken. */
+  /** Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before the host drains the output. */
   flush(): void {
-    if (this.#rounds.isFrozen) return;
+    if (this.#rounds.isSuspended) return;
     const { log } = this.#core;
     if (this.#validateTarget(this.target) !== undefined) return this.#abort('it is no longer a voter');
     // The log must also be committed, so that no client's write ends with an unknown outcome.
     const isReady = this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
-    this.#rounds.freeze();
+    this.#rounds.suspend();
     this.#sendTimeoutNow(this.target);
   }
 
@@ -74,7 +74,7 @@ export class LeaderTransfer {
     const { nowMs, config } = this.#core;
     if (this.target === 0) return;
     if (nowMs >= this.deadlineMs) return this.#abort(`it did not take over within ${config.electionMs} ms`);
-    if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.target);
+    if (this.#rounds.isSuspended) this.#sendTimeoutNow(this.target);
   }
 
   /** Sends `timeoutNow` to a successor when this leader steps down, so that the cluster need not wait for a timeout. */
@@ -96,7 +96,7 @@ export class LeaderTransfer {
     });
     this.target = 0;
     this.deadlineMs = Infinity;
-    if (this.#rounds.isFrozen) this.#rounds.unfreeze();
+    if (this.#rounds.isSuspended) this.#rounds.resume();
     failTransferRequest(this.#core);
   }
 
@@ -117,7 +117,7 @@ export class LeaderTransfer {
     const isHealthy = (candidate: Progress): boolean =>
       !candidate.isExhausted && candidate.isRecentlyActive(nowMs, config.electionMs);
     let best: Progress | undefined;
-    for (const voter of listSuccessors(log.config, id)) {
+    for (const voter of listPossibleSuccessors(log.config, id)) {
       const progress = getProgress(this.#progress, voter);
       const isBetter =
         best === undefined ||
@@ -128,7 +128,7 @@ export class LeaderTransfer {
   }
 }
 
-/** Ends the request for a transfer once its outcome is known. */
+/** Reports the success or failure of a pending transfer request, if the outcome is known by now. */
 export function reportTransferOutcome(
   core: Core,
   pendingTransfer: NonNullable<Core['pendingTransfer']>,
@@ -137,13 +137,13 @@ export function reportTransferOutcome(
   if (role === 'leader' && pendingTransfer.steppedDownMs === undefined) return;
   const { id, to } = pendingTransfer;
   pendingTransfer.steppedDownMs ??= core.nowMs;
-  const isLate = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
+  const hasTimedOut = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
   if (core.leader === to) {
     core.pendingTransfer = undefined;
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });
   }
   // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in time.
-  if (core.leader !== 0 || role !== 'follower' || core.hasFailed || isLate) failTransferRequest(core);
+  if (core.leader !== 0 || role !== 'follower' || core.hasFailed || hasTimedOut) failTransferRequest(core);
 }
 
 function failTransferRequest(core: Core): void {

@@ -46,7 +46,7 @@ export type MemberChange =
   | { readonly kind: 'promote'; readonly node: NodeId }
   | { readonly kind: 'remove'; readonly node: NodeId };
 
-/** Why a change is invalid, as a code for programs. */
+/** A machine-readable reason why a change is invalid. */
 export type ChangeProblem =
   | 'named_twice'
   /** No majority of the new voters has replied recently. */
@@ -204,8 +204,8 @@ export const CONFIG_VALIDATOR: Validator<Config> = mapValidator(
     outgoing: SORTED_IDS_VALIDATOR,
     learners: SORTED_IDS_VALIDATOR,
     promoting: SORTED_IDS_VALIDATOR,
-    // Old logs may have this field, from before the cluster's last witness member was removed (see cluster/witness-check.ts). It
-    // is accepted and ignored.
+    // Configurations written by older versions, which supported witness members, may have this field (see
+    // cluster/witness-check.ts). It is accepted and ignored.
     witnesses: allowMissing(SORTED_IDS_VALIDATOR),
     addresses: expectNodeMap(expectText(ADDRESS_PATTERN)),
     since: expectNodeMap(expectNatural(1)),
@@ -231,7 +231,7 @@ function sortIds(ids: Iterable<NodeId>): readonly NodeId[] {
 }
 
 /** Returns the voters other than this node, which may succeed it as leader. */
-export function listSuccessors({ voters }: Config, ownId: NodeId): readonly NodeId[] {
+export function listPossibleSuccessors({ voters }: Config, ownId: NodeId): readonly NodeId[] {
   return voters.filter((id) => id !== ownId);
 }
 

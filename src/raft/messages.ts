@@ -18,8 +18,8 @@ export interface LogPosition {
  * prefix of the other.
  *
  * Without the term, a late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for
- * an older `acceptedTerm` are ignored. The design follows CockroachDB's `LogMark`, which prevents this ABA race in etcd's Raft
- * library.
+ * an older `acceptedTerm` are ignored. CockroachDB's fork of etcd's Raft library prevents this ABA race with its `LogMark` in the
+ * same way.
  */
 export interface LogMark {
   readonly acceptedTerm: Term;
@@ -61,8 +61,8 @@ export interface LeaderRound {
 
 export type Message = Header &
   /**
-   * `vote` is RequestVote. `last` is the end of the candidate's log. `transfer` is the round in which the leader sent this
-   * candidate `timeoutNow`.
+   * `vote` is RequestVote. `last` is the end of the candidate's log. `transfer` is set only in a leadership transfer, to the
+   * heartbeat round in which the leader sent this candidate `timeoutNow`.
    */
   (
     | {
@@ -190,8 +190,8 @@ export type Input =
   /** Every entry up to `index` is applied. */
   | { readonly kind: 'applied'; readonly index: LogIndex }
   /**
-   * The host has done slow work that every replica does at the same position of the log. The other replicas may be busy with that
-   * work until `untilMs`, so a leader does not step down if they do not reply before then.
+   * The host has done slow work, which every replica has to do when it reaches the same log index. The other replicas may be busy
+   * with that work until `untilMs`, so a leader does not step down if they do not reply before then.
    */
   | { readonly kind: 'busy'; readonly untilMs: number }
   /** The host has a snapshot up to `index`, so the core drops those entries. */
@@ -215,8 +215,8 @@ export interface Proposal {
   readonly freesSpace?: true;
 }
 
-/** Tells the host to replace the state machine and the log with the snapshot that arrived with this position. */
-export interface InstalledSnapshot {
+/** Tells the host to replace the state machine and the log with the received snapshot that ends at `position`. */
+export interface SnapshotToInstall {
   readonly position: LogPosition;
   /** Whether the entries after the snapshot are kept. */
   readonly keepLog: boolean;
@@ -228,9 +228,9 @@ export interface InstalledSnapshot {
  */
 export interface Write {
   readonly seq: number;
-  /** The log's mark once this write is durable. */
+  /** The prefix of the log that is on disk once this write is durable. */
   readonly mark: LogMark;
-  readonly snapshot?: InstalledSnapshot | undefined;
+  readonly snapshot?: SnapshotToInstall | undefined;
   readonly hardState?: HardState;
   /** The entries that the disk has lost. The loss is persisted, so that the node still abstains after a restart. */
   readonly lostLog?: LostLog | undefined;
@@ -349,9 +349,9 @@ export type Event =
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
   | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly reason: string }
   /**
-   * The leader's log conflicts with entries that are committed on this node, or the leader cannot have won its election
-   * legitimately. In both cases acknowledged writes are lost, either on this node or in the leader's log. This node stops
-   * permanently, and keeps its data for a repair.
+   * The leader's log conflicts with entries that are committed on this node, or the leader's election violated Raft's safety
+   * rules. In both cases acknowledged writes are lost, either on this node or in the leader's log. This node stops permanently,
+   * and keeps its data for a repair.
    */
   | { readonly kind: 'corruption'; readonly leader: NodeId; readonly reason: string }
   /** This node has restored the part of its log that it had lost, and votes again. */

@@ -3,7 +3,7 @@
  *
  *   probe      looks for the last common entry: one append, then a pause until a reply or the next heartbeat
  *   replicate  streams appends: `next` runs ahead of `match`, bounded by a window of messages and bytes in flight
- *   snapshot   the entry at `next` is compacted: the host sends a snapshot, appends wait
+ *   snapshot   the entry at `next` is compacted, so the follower is sent a snapshot, and appends are paused
  */
 import { assert, defined } from '../lib/assert.ts';
 import type { RaftConfig } from './config.ts';
@@ -24,15 +24,18 @@ export class Progress {
   /** The last index that the follower has acknowledged (`matchIndex` in the paper). */
   match: LogIndex = 0;
   /**
-   * The leader's heartbeat round at the time `match` was acknowledged. (The leader numbers its broadcasts of heartbeats, and
-   * calls each one a round.) If the follower rejects the entry at `match` in a later round, it has lost that entry.
+   * The leader's heartbeat round at the time `match` was acknowledged. A round is one numbered broadcast of heartbeats. This
+   * field detects data loss: if the follower rejects the entry at `match` in a later round, its disk has lost that entry.
    */
   matchRound: Round = 0;
   /** The next index to send (`nextIndex` in the paper). It is always above `match`. */
   next: LogIndex;
   /** The highest heartbeat round that the follower has acknowledged. */
   ackedRound: Round = 0;
-  /** Whether the follower has lost acknowledged entries and has not confirmed the loss yet. */
+  /**
+   * Whether the leader has told the follower that its disk has lost acknowledged entries (`lossNotice`), and still awaits the
+   * follower's confirmation.
+   */
   hasUnconfirmedLoss = false;
   /** In probe mode, whether the leader waits for the reply to an append. */
   isPaused = false;
@@ -43,9 +46,12 @@ export class Progress {
   lastReplyMs: number = -Infinity;
   /** The last commit index that was sent to the follower. */
   sentCommit: LogIndex = 0;
-  /** Whether a client request on the follower is waiting for the follower's last acknowledged entries to commit. */
+  /**
+   * Whether a client request on the follower is waiting for entries to commit. If so, the leader sends the follower each new
+   * commit index immediately.
+   */
   hasWaitingRequest = false;
-  /** Whether the follower last reported that it cannot write because it has run out of a resource. */
+  /** Whether the follower last reported that it cannot write because it has run out of disk space, file descriptors or memory. */
   isExhausted = false;
   #inflight: InflightAppend[] = [];
   #inflightBytes = 0;
@@ -120,7 +126,8 @@ export class Progress {
 
   /**
    * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries that were committed with
-   * the follower's acknowledgement stay committed, because the follower abstains from elections until it has those entries again.
+   * the follower's acknowledgement stay committed, because the follower neither votes nor campaigns until it has those entries
+   * again.
    */
   lowerMatch(match: LogIndex): void {
     this.hasUnconfirmedLoss = false;
@@ -148,6 +155,6 @@ export class Progress {
 }
 
 /** Returns the progress of a member other than the leader. */
-export function getProgress(progress: ReadonlyMap<NodeId, Progress>, voter: NodeId): Progress {
-  return defined(progress.get(voter), 'progress of a member');
+export function getProgress(progress: ReadonlyMap<NodeId, Progress>, id: NodeId): Progress {
+  return defined(progress.get(id), 'progress of a member');
 }

@@ -1,7 +1,7 @@
 /**
  * Quiescence stops heartbeats and election timers when the cluster is idle and all followers are up to date. This file decides
- * when quiescence begins, and which inputs end it. A follower that misses the last heartbeat starts an election when its timer
- * fires, and that election wakes the other nodes.
+ * when quiescence begins, and which inputs end it. The leader announces quiescence in a final heartbeat. A follower that misses
+ * this heartbeat starts an election when its timer fires, and that election wakes the other nodes.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -24,8 +24,8 @@ export class Quiescence {
     this.#progress = progress;
   }
 
-  /** Restarts the idle timer, because there is work. */
-  postpone(): void {
+  /** Restarts the idle period. The leader calls this method whenever it has work. */
+  resetIdleTimer(): void {
     this.#idlePeriod = undefined;
   }
 
@@ -73,7 +73,7 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
     case 'timeout':
       return 'election requested';
     case 'snapshotArrived':
-      return 'a snapshot arrives';
+      return 'a snapshot arrived';
     case 'unreachable':
       return isLeader || input.peer === leader ? `the connection to n${input.peer} broke` : undefined;
     case 'tick':

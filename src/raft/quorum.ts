@@ -1,4 +1,7 @@
-/** Quorum arithmetic over groups of voters: a majority of each group must agree, which is floor(n/2) + 1 of its n voters. */
+/**
+ * Quorum arithmetic. `Quorums` lists one group of voters, or two groups (old and new) in a joint configuration. A majority of
+ * each group must agree, which is floor(n/2) + 1 of its n voters.
+ */
 import { assert, at } from '../lib/assert.ts';
 import type { NodeId } from './entry.ts';
 import type { Quorums } from './membership.ts';
@@ -12,7 +15,7 @@ export function majority(voterCount: number): number {
  * Returns the largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6). For match indexes, this is the
  * index that a quorum stores. For heartbeat rounds, it is the round that a quorum has acknowledged.
  *
- * @param getValue returns the highest value of a voter
+ * @param getValue returns the value that a voter has reached
  */
 export function computeQuorumValue(quorums: Quorums, getValue: (voter: NodeId) => number): number {
   assert(quorums.length > 0, 'A quorum needs voters');
@@ -36,11 +39,11 @@ export function computeVoteResult(
   quorums: Quorums,
   votes: readonly { readonly from: NodeId; readonly granted: boolean }[],
 ): 'won' | 'lost' | 'pending' {
-  const hasReplied = (granted: boolean) => (id: NodeId) =>
+  const hasRepliedWith = (granted: boolean) => (id: NodeId) =>
     votes.some((vote) => vote.from === id && vote.granted === granted);
   const isLost = quorums.some(
-    (voters) => voters.filter(hasReplied(false)).length > voters.length - majority(voters.length),
+    (voters) => voters.filter(hasRepliedWith(false)).length > voters.length - majority(voters.length),
   );
   if (isLost) return 'lost';
-  return isMajority(quorums, hasReplied(true)) ? 'won' : 'pending';
+  return isMajority(quorums, hasRepliedWith(true)) ? 'won' : 'pending';
 }

@@ -58,29 +58,35 @@ export interface Rules {
   /** A follower truncates its log only at a conflict, never because a delayed append is shorter (§5.3, Figure 2). */
   mustTruncate(own: { readonly term: Term; readonly index: LogIndex }, incomingTerm: Term): boolean;
 
-  /** An append verifies the follower's log only up to the append's last entry, not beyond it (Figure 2). */
+  /**
+   * Returns the index up to which an append proves that the follower's log matches the leader's. This is the append's last entry,
+   * even if the follower's log is longer (Figure 2).
+   */
   verifiedIndex(message: {
     readonly prevIndex: LogIndex;
     readonly entryCount: number;
     readonly ownLastIndex: LogIndex;
   }): LogIndex;
 
-  /** A follower's commit index follows the leader's only as far as the log is verified (Figure 2). */
+  /** A follower adopts the leader's commit index only up to the last entry that is known to match the leader's log (Figure 2). */
   followerCommit(leaderCommit: LogIndex, verifiedIndex: LogIndex, ownLastIndex: LogIndex): LogIndex;
 
-  /** A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). */
+  /**
+   * A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). Both
+   * arguments are sequence numbers of disk writes.
+   */
   canSendReply(neededSeq: number, persistedSeq: number): boolean;
 
-  /** A leader counts its own copy only as far as it is durable (thesis §10.2.1). */
-  ownMatch(durable: LogIndex, last: LogIndex): LogIndex;
+  /** Returns the leader's own match index. Only the entries that are durable on its disk count (thesis §10.2.1). */
+  leaderMatchIndex(durable: LogIndex, last: LogIndex): LogIndex;
 
   /** A follower's match index never decreases, in whatever order replies arrive (§5.3). */
-  matchAfter(match: LogIndex, acknowledged: LogIndex): LogIndex;
+  matchAfterAck(match: LogIndex, acknowledged: LogIndex): LogIndex;
 
   /**
    * Returns the match index of a follower that reports lost entries. `hint` is the last entry that the follower still has. The
-   * lost entries may have overwritten entries of an earlier leader, which have now reappeared. So the follower's log counts only
-   * if the leader has the same entry at `hint` (Log Matching, §5.3).
+   * lost entries may have overwritten entries of an earlier leader, and the loss brings those older entries back. So the
+   * follower's log counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
    *
    * @param ownTerm the term of the leader's entry at `hint.index`, or undefined if that entry is compacted. In that case `hint`
    * is accepted unchecked: a match index below the leader's snapshot commits nothing, and the follower is sent the snapshot
@@ -99,8 +105,8 @@ export interface Rules {
 
   /**
    * A heartbeat does not compare logs, so it commits only the entries that the follower has itself verified against the leader of
-   * `term`. The leader's match index is no proof, because overwritten entries reappear if the follower's disk loses the record
-   * that overwrote them.
+   * `term`. The leader's match index is not enough: if the follower's disk loses the write that replaced conflicting entries, the
+   * conflicting entries are back in its log.
    */
   heartbeatCommit(leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex;
 
@@ -111,8 +117,8 @@ export interface Rules {
   readIndex(commit: LogIndex, noopIndex: LogIndex): LogIndex;
 
   /**
-   * A read at the leader or at a follower is confirmed only by a heartbeat round that begins after the read arrived (thesis
-   * §6.4).
+   * Returns the heartbeat round that a majority must acknowledge before a read is served. The round must begin after the read
+   * arrived, whether at the leader or at a follower (thesis §6.4).
    */
   readRound(lastSent: Round, origin: 'leader' | 'follower'): Round;
 
@@ -135,10 +141,12 @@ export interface Rules {
   canOthersFormWriteQuorum(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
 
   /**
-   * A voter that hears from a live leader may still vote for the target of that leader's leadership transfer, but only for the
-   * term right after the leader's. The voter must not do so if it has heard a heartbeat round that began after the transfer. Such
-   * a round means that the transfer was aborted, and the leader may have based a lease on that round (thesis §3.10, §6.4.1;
-   * raft-rs #234 lacks this check).
+   * During a leadership transfer, a voter may vote for the target although it still hears from the leader. Two conditions apply
+   * (thesis §3.10, §6.4.1):
+   *
+   * 1. The election is for the term right after the leader's.
+   * 2. The voter has not received a heartbeat round that began after the transfer. Such a round means that the transfer was
+   * aborted, and the leader may have based a lease on that round (raft-rs #234 lacks this check).
    *
    * @param state `term` is the term of the election
    */
@@ -149,11 +157,11 @@ export interface Rules {
   }): boolean;
 
   /**
-   * Returns when a voter last heard from a live leader, and so promised not to vote. A change of role or term does not end the
-   * promise, since a lease may rely on it (thesis §6.4.1). `roleContactMs` is the last contact in the current role, and
-   * `anyContactMs` the last in any role.
+   * Returns when a voter last heard from a live leader. The voter must not vote for an election timeout after that time, even if
+   * its role or term changes, since the leader's lease may rely on this promise (thesis §6.4.1). `roleContactMs` is the last
+   * contact in the current role, and `anyContactMs` the last in any role.
    */
-  promisedMs(state: { readonly roleContactMs: number; readonly anyContactMs: number }): number;
+  lastLeaderContactMs(state: { readonly roleContactMs: number; readonly anyContactMs: number }): number;
 
   /** A lease is based only on rounds that began after the last transfer of leadership. */
   canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
@@ -171,7 +179,10 @@ export interface Rules {
     readonly drift: number;
   }): number;
 
-  /** Returns when a restarted node may vote. It waits an election timeout, since its promises not to vote are not on disk. */
+  /**
+   * Returns when a restarted node may vote. It waits an election timeout, because it may have heard from a leader just before the
+   * restart, and that leader's lease may still be valid.
+   */
   noVoteUntilAfterRestart(state: {
     /** Whether the node has never run before. */
     readonly isFresh: boolean;
@@ -197,25 +208,24 @@ export interface Rules {
   mustAbstain(lost: LostLog, last: LogPosition): boolean;
 
   /**
-   * A node that is added with an empty log may be a former member that has lost its disk, and with it the votes and
-   * acknowledgements that it gave under the same id. The old part of the log contains configurations that rely on those votes and
-   * acknowledgements. So the node abstains as if it had lost the log up to `joinPosition`. This is enough for the following
-   * reasons.
+   * Returns the log that a newly added node must assume to have lost. A node that is added with an empty log may be a former
+   * member that has lost its disk, and with it the votes and acknowledgements that it gave under the same id. The old part of the
+   * log contains configurations that rely on those votes and acknowledgements. So the node abstains as if it had lost the log up
+   * to `joinPosition`. This is safe for two reasons.
    *
-   * A member is added again only after its removal is committed, so every leader that added this node has the removal in its log.
-   * Such a leader sends its first probe for the entry right before the addition, or for a later entry, so `joinPosition` is at or
-   * after the removal. A log that is as up to date as `joinPosition` has the removal too (Leader Completeness, §5.4.3). Once this
-   * node has such a log, it votes only for candidates whose logs also have the removal. In their configurations, this node's id
-   * stands for the new member.
+   * First, `joinPosition` is at or after the former member's removal. A member is added again only after its removal is
+   * committed, and a leader first probes a new member at the entry right before the addition, or at a later entry. So once this
+   * node votes again, its log has the removal (Leader Completeness, §5.4.3), and so has the log of every candidate that it votes
+   * for. In their configurations, this node's id stands for the new member.
    *
-   * For leaders and candidates from before the removal, the id stands for the former member, so they reject this node's handshake
-   * (node/handshakes.ts). A delayed append from one of them may still arrive, but no entries follow that append. That is why
-   * `joinPosition` is the latest position received before the first entry.
+   * Second, leaders and candidates from before the removal take the id for the former member, so they reject this node's
+   * handshake (node/handshakes.ts). One delayed append from such a leader may still arrive, but that leader cannot go on to send
+   * entries. To disregard such an append, `joinPosition` is the latest position received before the first entry.
    *
    * @param joinPosition the latest position that the node has received while its log was empty: either the entry before an
    * append, or the end of a snapshot. Until the node has received a position, this is a position beyond every log.
    */
-  lostBeforeJoining(joinPosition: LogPosition): LostLog;
+  assumedLostLogOnJoin(joinPosition: LogPosition): LostLog;
 
   /** A snapshot is ignored unless it ends after the commit index (§7). */
   shouldInstallSnapshot(snapshotIndex: LogIndex, commit: LogIndex): boolean;
@@ -239,8 +249,8 @@ export const RULES: Rules = {
   verifiedIndex: ({ prevIndex, entryCount }) => prevIndex + entryCount,
   followerCommit: (leaderCommit, verified) => Math.min(leaderCommit, verified),
   canSendReply: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
-  ownMatch: (durable) => durable,
-  matchAfter: (match, acknowledged) => Math.max(match, acknowledged),
+  leaderMatchIndex: (durable) => durable,
+  matchAfterAck: (match, acknowledged) => Math.max(match, acknowledged),
   matchAfterLoss: (match, hint, ownTerm) =>
     ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
   replicatedIndex: computeQuorumValue,
@@ -257,14 +267,14 @@ export const RULES: Rules = {
     term === transfer.term + 1 &&
     (lastHeardRound.term < transfer.term ||
       (lastHeardRound.term === transfer.term && lastHeardRound.round <= transfer.round)),
-  promisedMs: ({ roleContactMs, anyContactMs }) => Math.max(roleContactMs, anyContactMs),
+  lastLeaderContactMs: ({ roleContactMs, anyContactMs }) => Math.max(roleContactMs, anyContactMs),
   canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
   leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
   noVoteUntilAfterRestart: ({ isFresh, nowMs, electionMs }) => (isFresh ? -Infinity : nowMs + electionMs),
   appliedAfterRestart: (snapshotIndex) => snapshotIndex,
   voteAfterRestart: (vote) => vote,
   mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),
-  lostBeforeJoining: (joinPosition) => joinPosition,
+  assumedLostLogOnJoin: (joinPosition) => joinPosition,
   shouldInstallSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
   shouldKeepLogAfterSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,
 };

@@ -44,8 +44,8 @@ function findRejection(
   if (message.isPreVote && message.term <= core.term)
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that check already
-  // ran when this node adopted the request's term. With lease reads the check runs again, because this node may have adopted the
-  // term from another message while its promise not to vote against the old leader still holds.
+  // ran when this node adopted the request's term. With lease reads the check runs again: this node may have adopted the term
+  // from another message, while the old leader's lease is still valid.
   if (message.isPreVote || config.leaseReads) {
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
     if (reason !== undefined) return { kind: 'leaderAlive', reason };

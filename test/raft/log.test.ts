@@ -51,14 +51,14 @@ describe('RaftLog', () => {
   it('countBefore() counts the newest entries that fit a limit of count and size', () => {
     const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1, 1), 4);
     const entryBytes = readEntrySize(createEntry(1, 1).chunk, createEntry(1, 1).start);
-    expect(log.countBefore(3, 9, Infinity)).toBe(3);
-    expect(log.countBefore(4, 2, Infinity)).toBe(2);
-    expect([0, entryBytes - 1, entryBytes, 2 * entryBytes].map((max) => log.countBefore(4, 9, max))).toEqual([
+    expect(log.countTrailingEntries(3, 9, Infinity)).toBe(3);
+    expect(log.countTrailingEntries(4, 2, Infinity)).toBe(2);
+    expect([0, entryBytes - 1, entryBytes, 2 * entryBytes].map((max) => log.countTrailingEntries(4, 9, max))).toEqual([
       0, 0, 1, 2,
     ]);
     log.compact(3);
-    expect(log.countBefore(4, 9, Infinity)).toBe(1);
-    expect(log.countBefore(3, 9, Infinity)).toBe(0);
+    expect(log.countTrailingEntries(4, 9, Infinity)).toBe(1);
+    expect(log.countTrailingEntries(3, 9, Infinity)).toBe(0);
   });
 
   it('truncating entries that were never passed to a write does not truncate the log on disk', () => {
@@ -72,13 +72,13 @@ describe('RaftLog', () => {
     const log = new RaftLog(START, CONFIG, createEntries(1, 1), 0);
     // The leaders of terms 1, 2 and 3 each write an entry at index 2. Only the last of these writes makes that index durable.
     log.append(createEntries(2, 1), 1);
-    const firstMark = log.mark;
+    const firstMark = log.verifiedMark;
     log.truncateAfter(1);
     log.append(createEntries(2, 2), 2);
-    const secondMark = log.mark;
+    const secondMark = log.verifiedMark;
     log.truncateAfter(1);
     log.append(createEntries(2, 1 + 2), 3);
-    const thirdMark = log.mark;
+    const thirdMark = log.verifiedMark;
     expect(log.durable).toBe(1);
     log.markPersisted(firstMark);
     expect(log.durable).toBe(1);
@@ -91,9 +91,9 @@ describe('RaftLog', () => {
   it('markPersisted() never lowers the durable index, even if writes finish out of order', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(createEntries(1, 1), 1);
-    const firstMark = log.mark;
+    const firstMark = log.verifiedMark;
     log.append(createEntries(2, 1), 1);
-    const secondMark = log.mark;
+    const secondMark = log.verifiedMark;
     log.markPersisted(secondMark);
     log.markPersisted(firstMark);
     expect(log.durable).toBe(2);
@@ -102,10 +102,10 @@ describe('RaftLog', () => {
   it('the mark covers only the entries that are known to match the log of the current leader', () => {
     const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.markVerified(2, 1);
-    expect(log.mark).toEqual({ acceptedTerm: 2, index: 1 });
+    expect(log.verifiedMark).toEqual({ acceptedTerm: 2, index: 1 });
     log.markVerified(2, 3);
     log.markVerified(2, 2);
-    expect(log.mark).toEqual({ acceptedTerm: 2, index: 3 });
+    expect(log.verifiedMark).toEqual({ acceptedTerm: 2, index: 3 });
   });
 
   it('reset() drops the log, or keeps the matching tail and a pending truncation', () => {

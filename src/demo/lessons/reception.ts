@@ -301,7 +301,7 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
   const matchIndex = readField(message, 'matchIndex');
   const isBeyondMatchIndex = matchIndex > progress.matchIndex;
   const beyondText = `Index ${matchIndex} is ${isBeyondMatchIndex ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
-  const isMatchIndexUpdated = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
+  const isMatchIndexUpdated = rules.matchAfterAck(progress.matchIndex, matchIndex) !== progress.matchIndex;
   if (!check(isBeyondMatchIndex, beyondText, beyondText, isMatchIndexUpdated)) return 'ignore the reply';
   const updateText = `set matchIndex of n${from} to ${matchIndex}`;
   const voters = listVoters(frame);

@@ -246,7 +246,8 @@ export class Snapshotter {
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
     const preferredBytesMax = Math.max(TRAILING_BYTES, this.#estimatedBytes * TRAILING_RATIO);
     const bytesMax = Math.min(preferredBytesMax, quota.spareBytes / 8);
-    const trailingEntries = requests.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
+    const trailingEntries =
+      requests.length > 0 ? 0 : raft.log.countTrailingEntries(snapshotIndex, entriesMax, bytesMax);
     const index = snapshots.computeCompactionIndex({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
     raft.step(nowMs, { kind: 'compact', index });
     logStore.compact(index);

@@ -9,7 +9,7 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
-import type { InstalledSnapshot } from '../../raft/messages.ts';
+import type { SnapshotToInstall } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
 import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
@@ -83,7 +83,7 @@ export class SnapshotTransfer {
    * Installs the snapshot that the core has accepted. If the node runs out of a resource such as disk space, it retries the whole
    * write later. So this method may be called again for a snapshot that is already installed.
    */
-  install({ position }: InstalledSnapshot): void {
+  install({ position }: SnapshotToInstall): void {
     const { index } = position;
     const { checkpoints, snapshotter, raft, machine } = this.#node;
     // An earlier attempt has already installed the snapshot.

@@ -90,11 +90,11 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
   // etcd #14370 (with one voter) and openraft a9f696a9 (with several voters).
   defineMutant('counts-its-unsynced-entries', 'A leader counts its own copy of an entry before that is durable.', {
-    ownMatch: (_durable, lastIndex) => lastIndex,
+    leaderMatchIndex: (_durable, lastIndex) => lastIndex,
   }),
   // etcd #1207 and #1761, CCF #3723, oxide-kv (Rust) node.rs:1148.
   defineMutant('lowers-the-match-index', 'A late acknowledgement lowers the match index of a follower.', {
-    matchAfter: (_match, acknowledged) => acknowledged,
+    matchAfterAck: (_match, acknowledged) => acknowledged,
   }),
   // openraft #1802: an entry was committed on two of five nodes.
   defineMutant('commits-one-short', 'An entry is committed with one copy fewer than a majority.', {
@@ -212,7 +212,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'ignores-the-lease-in-a-later-term',
     'A voter that learns of a later term votes at once, although the lease of the old leader may still be valid.',
-    { promisedMs: ({ roleContactMs }) => roleContactMs },
+    { lastLeaderContactMs: ({ roleContactMs }) => roleContactMs },
   ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
   defineMutant(
@@ -244,7 +244,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'votes-with-an-empty-disk',
     'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',
-    { lostBeforeJoining: () => ({ index: 0, term: 0 }) },
+    { assumedLostLogOnJoin: () => ({ index: 0, term: 0 }) },
   ),
   // raft-core, and oxide-kv (Rust) node.rs:1972: any snapshot replaces the state machine, however old it is.
   defineMutant('installs-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {

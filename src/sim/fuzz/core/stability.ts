@@ -5,7 +5,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import type { NodeId, Term } from '../../../raft/entry.ts';
-import { listSuccessors } from '../../../raft/membership.ts';
+import { listPossibleSuccessors } from '../../../raft/membership.ts';
 import type { Event, Message } from '../../../raft/messages.ts';
 import { isQuorum } from '../config-checker.ts';
 import type { Replica } from './replica.ts';
@@ -135,7 +135,7 @@ export class StabilityChecker {
     const { pendingWrites, deadlineStartMs } = this.#getContact(node.id);
     const [oldestWrite] = pendingWrites;
     const { config: members } = node.memoryLog;
-    if (oldestWrite === undefined || listSuccessors(members, node.id).length === 0) return;
+    if (oldestWrite === undefined || listPossibleSuccessors(members, node.id).length === 0) return;
     const waitedMs = nowMs - Math.max(oldestWrite.issuedMs, deadlineStartMs);
     if (waitedMs <= config.storageStallMs + SLACK_HEARTBEATS * (config.heartbeatMs + timerLateMs)) return;
     fail(
