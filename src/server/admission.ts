@@ -1,6 +1,6 @@
 /**
- * Admission control (back-pressure) for one connection of any protocol. A response is encoded in steps, and memory is reserved
- * before each step. A step is one result from the node, one page of a list, or one batch of changes. If a step does not fit in
+ * Admission control (back-pressure) for one connection of any protocol. A response is encoded in parts, and memory is reserved
+ * before each part. A part is one result from the node, one page of a list, or one batch of changes. If a part does not fit in
  * memory, it is dropped and is read from the node again when memory is available. The result of a write cannot be read again, so
  * it is kept unencoded until it fits.
  */
@@ -20,13 +20,14 @@ import {
 } from '../net/protocol.ts';
 import { decodeWriteOperation } from '../net/request-kinds.ts';
 import type { ServerLimits } from './connection.ts';
-import { GUARANTEED_RESPONSE_BYTES, MemoryBudget, type PoolMember, type ResponsePool } from './memory-budget.ts';
+import { GUARANTEED_RESPONSE_BYTES, MemoryBudget, type PooledConnection, type ResponsePool } from './memory-budget.ts';
 import { estimateMaxResultBytes, measureReply } from './response-bytes.ts';
 
 /** The overhead of each chunk of a request or response, which is a separate buffer. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /**
- * The factor by which a connection's memory reservation per write shrinks when a write's result is smaller than the reservation.
+ * Each write reserves memory for its result. After a result that is smaller than expected, the next reservation shrinks by this
+ * factor.
  */
 const RESERVATION_DECAY = 7 / 8;
 /** The error code is `unknown`, because clients do not retry after it, and this write must not be repeated. */
@@ -34,18 +35,21 @@ const RESULT_DROPPED = createErrorReply(
   'unknown',
   'The write was applied, but the node has no memory for its result: send fewer writes with large results at once',
 );
-/** The memory that an open watch takes in the server and in the node, besides its range. */
+/** The memory that an open watch takes in the server and in the node, not counting the keys that bound its range. */
 const WATCH_BYTES = 1024;
 const TOO_MANY_WATCHES = createErrorReply(
   'overloaded',
-  'The node has no memory for more watches of this connection: cancel some, or watch a prefix',
+  'The node has no memory for more watches on this connection: cancel some, or watch a prefix',
 );
 
 interface OpenStream {
   readonly unsentBytes: number;
 }
 
-/** A piece of work that waits in admission control until memory is available for its response. */
+/**
+ * A request for memory, like the permit of a semaphore. It is granted when there is memory for the response, and the work then
+ * begins.
+ */
 export class Permit {
   /** Begins the work. */
   readonly onGranted: () => void;
@@ -63,7 +67,7 @@ export class Permit {
 }
 
 /** Wraps a watch of the node, and releases the memory that was reserved for the watch when it is canceled. */
-class CountedWatch implements Watch {
+class BudgetedWatch implements Watch {
   readonly #source: Watch;
   readonly #release: () => void;
 
@@ -87,16 +91,19 @@ class CountedWatch implements Watch {
 }
 
 /** The connection whose work is subject to admission control. */
-export interface AdmissionOwner {
+export interface AdmittedConnection {
   /** Measures the responses that the client has not read. */
   readonly unsentBytes: () => number;
   /** Closes the connection at once. */
   readonly destroy: () => void;
   /** The number of bytes that one byte of a key or value can take in an encoded response. Default: 1. */
-  readonly encodedBytesPerByte?: number;
+  readonly encodingExpansionFactor?: number;
 }
 
-/** Holds the two admission controllers of one connection, and accounts for the memory of its requests. */
+/**
+ * Holds one connection's admission controllers, one for ordinary requests and one for streams. It also accounts for the memory of
+ * the requests themselves.
+ */
 export class ConnectionAdmission {
   readonly limits: ServerLimits;
   /** All clients of the server share this budget. */
@@ -110,8 +117,8 @@ export class ConnectionAdmission {
   readonly #openStreams: Set<OpenStream> = new Set();
   #reservedBytes = 0;
 
-  /** @param budget the budget of all clients; by default, the connection gets its own */
-  constructor(limits: ServerLimits, owner: AdmissionOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
+  /** @param budget the memory budget that all clients share; by default, the connection gets its own */
+  constructor(limits: ServerLimits, connection: AdmittedConnection, budget: MemoryBudget = new MemoryBudget(limits)) {
     this.limits = limits;
     this.budget = budget;
     const measureStreams = (): number => {
@@ -119,20 +126,20 @@ export class ConnectionAdmission {
       for (const stream of this.#openStreams) bytes += stream.unsentBytes;
       return bytes;
     };
-    const measureResponses = (): number => Math.max(0, owner.unsentBytes() - measureStreams());
+    const measureResponses = (): number => Math.max(0, connection.unsentBytes() - measureStreams());
     const destroy = (): void => {
       this.close();
-      owner.destroy();
+      connection.destroy();
     };
     this.requests = new AdmissionController(
       limits,
-      { ...owner, destroy, unsentBytes: measureResponses },
+      { ...connection, destroy, unsentBytes: measureResponses },
       budget,
       'responses',
     );
     this.streams = new AdmissionController(
       limits,
-      { ...owner, destroy, unsentBytes: measureStreams },
+      { ...connection, destroy, unsentBytes: measureStreams },
       budget,
       'streams',
     );
@@ -192,9 +199,9 @@ interface DeferredResult extends Pick<Submission, 'onReply' | 'bytes'> {
 }
 
 /** Reserves memory for a connection's responses from one pool, and delays work until memory is available for it. */
-export class AdmissionController implements PoolMember {
+export class AdmissionController implements PooledConnection {
   readonly #limits: ServerLimits;
-  readonly #owner: AdmissionOwner;
+  readonly #connection: AdmittedConnection;
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
   readonly #waitingPermits: Set<Permit> = new Set();
@@ -212,8 +219,8 @@ export class AdmissionController implements PoolMember {
   readonly #waitingWrites: Deque<Submission> = new Deque(Infinity);
   /**
    * The upper limit on the reservation for one write's result. The value falls while results are small, and rises with a large
-   * result. Its only purpose is to throttle writes, so that few results have to be deferred. The memory limit holds whatever this
-   * value is.
+   * result. Its only purpose is to throttle writes, so that few results have to be deferred. The memory limit is enforced
+   * regardless of this value.
    */
   #writeReservationBytesMax: number = RANGE_BYTES_MAX;
   /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
@@ -223,7 +230,7 @@ export class AdmissionController implements PoolMember {
    * the results would occupy the pool in which they are waiting for free space.
    */
   #deferredBytes = 0;
-  /** The bytes of responses that the client had not read at the last `poll`, plus all response steps reserved since then. */
+  /** The bytes of responses that the client had not read at the last `poll`, plus all response parts reserved since then. */
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
   #reservedBytes = 0;
@@ -233,9 +240,14 @@ export class AdmissionController implements PoolMember {
   #isPollScheduled = false;
   #isClosed = false;
 
-  constructor(limits: ServerLimits, owner: AdmissionOwner, budget: MemoryBudget, pool: 'responses' | 'streams') {
+  constructor(
+    limits: ServerLimits,
+    connection: AdmittedConnection,
+    budget: MemoryBudget,
+    pool: 'responses' | 'streams',
+  ) {
     this.#limits = limits;
-    this.#owner = owner;
+    this.#connection = connection;
     this.#budget = budget;
     this.#pool = budget[pool];
   }
@@ -256,9 +268,9 @@ export class AdmissionController implements PoolMember {
     return bytes !== undefined && !this.#fits(this.#estimateEncodedBytes(bytes), 0);
   }
 
-  /** If this is false, the connection can wait for capacity with {@link acquire}. */
+  /** Whether a new request may begin now. If not, the connection can wait for capacity with {@link acquire}. */
   get canAcceptRequest(): boolean {
-    return !this.#hasWaitingWrites && this.#canRead();
+    return !this.#hasWaitingWrites && this.#hasMemoryForRead();
   }
 
   /** Grants a permit now, or once the limits allow it. The caller must call {@link release} afterwards. */
@@ -285,18 +297,19 @@ export class AdmissionController implements PoolMember {
   }
 
   /**
-   * Reserves memory for a step of a response. The caller must write the step to the connection in this event loop turn.
+   * Reserves memory for a part of a response. The caller must write that part to the connection in this iteration of the event
+   * loop.
    *
-   * @param bytes the size of the step's keys and values
-   * @param permit a permit that has already reserved memory for the step
-   * @returns false if the step does not fit. The caller then drops it, and waits with a permit for that many bytes.
+   * @param bytes the size of the part's keys and values
+   * @param permit a permit that has already reserved memory for the part
+   * @returns false if the part does not fit. The caller then drops it, and waits with a permit for that many bytes.
    */
   reserve(bytes: number, permit?: Permit): boolean {
-    const stepBytes = this.#estimateEncodedBytes(bytes);
-    const prereservedBytes = Math.min(stepBytes, permit?.reservedBytes ?? 0);
-    if (prereservedBytes < stepBytes && !this.#fits(stepBytes - prereservedBytes, 0)) return false;
+    const encodedBytes = this.#estimateEncodedBytes(bytes);
+    const prereservedBytes = Math.min(encodedBytes, permit?.reservedBytes ?? 0);
+    if (prereservedBytes < encodedBytes && !this.#fits(encodedBytes - prereservedBytes, 0)) return false;
     if (permit !== undefined) permit.reservedBytes -= prereservedBytes;
-    this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, -prereservedBytes);
+    this.#adjustUsage(encodedBytes + CHUNK_OVERHEAD_BYTES, -prereservedBytes);
     return true;
   }
 
@@ -317,7 +330,7 @@ export class AdmissionController implements PoolMember {
       // The options are copied field by field, because in V8 an object spread with an extra field would make a small read about
       // 10% slower.
       const { forward, timeoutMs } = options;
-      return service.submit(request, { forward, timeoutMs, hasMemoryForResult: this.#canRead }, (reply) => {
+      return service.submit(request, { forward, timeoutMs, hasMemoryForResult: this.#hasMemoryForRead }, (reply) => {
         const bytes = measureReply(reply);
         const canDeliver =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;
@@ -354,16 +367,16 @@ export class AdmissionController implements PoolMember {
       if (event.kind !== 'changes' && event.kind !== 'started') release();
       onEvent(event);
     });
-    return new CountedWatch(source, release);
+    return new BudgetedWatch(source, release);
   }
 
   /**
-   * Replaces the reservations of past steps with the number of bytes that are actually unread, and begins the waiting work that
-   * fits. This method must not be called between a reservation and the write of its step.
+   * Replaces the reservations for earlier response parts with the number of bytes that are actually unread. Then it begins the
+   * waiting work that fits. This method must not be called between reserving memory for a part and writing that part.
    */
   poll(): void {
     if (this.#isClosed) return;
-    const deltaBytes = this.#owner.unsentBytes() - this.#unreadBytes;
+    const deltaBytes = this.#connection.unsentBytes() - this.#unreadBytes;
     this.#unreadBytes += deltaBytes;
     this.#pool.usedBytes += deltaBytes;
     if (deltaBytes < 0) this.#pool.pollSooner();
@@ -373,7 +386,7 @@ export class AdmissionController implements PoolMember {
   }
 
   evict(): void {
-    this.#owner.destroy();
+    this.#connection.destroy();
   }
 
   close(): void {
@@ -387,7 +400,7 @@ export class AdmissionController implements PoolMember {
     this.#pool.remove(this);
   }
 
-  readonly #canRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
+  readonly #hasMemoryForRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
 
   get #hasWaitingWrites(): boolean {
     return this.#waitingWrites.length > 0 || this.#deferredResults.length > 0;
@@ -400,7 +413,7 @@ export class AdmissionController implements PoolMember {
   }
 
   #estimateEncodedBytes(bytes: number): number {
-    return this.#pool.clamp(bytes * (this.#owner.encodedBytesPerByte ?? 1));
+    return this.#pool.clamp(bytes * (this.#connection.encodingExpansionFactor ?? 1));
   }
 
   /**
@@ -414,13 +427,13 @@ export class AdmissionController implements PoolMember {
     return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? reservedBytes : 0));
   }
 
-  #adjustUsage(unreadBytes: number, reservedBytes: number): void {
+  #adjustUsage(unreadBytesDelta: number, reservedBytesDelta: number): void {
     if (this.#isClosed) return;
-    this.#unreadBytes += unreadBytes;
-    this.#reservedBytes += reservedBytes;
-    this.#pool.usedBytes += unreadBytes + reservedBytes;
+    this.#unreadBytes += unreadBytesDelta;
+    this.#reservedBytes += reservedBytesDelta;
+    this.#pool.usedBytes += unreadBytesDelta + reservedBytesDelta;
     // While few bytes are unread, no poll is scheduled, so that small responses stay cheap.
-    if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
+    if (unreadBytesDelta <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
     this.#isPollScheduled = true;
     setImmediate(() => {
       this.#isPollScheduled = false;
@@ -465,10 +478,10 @@ export class AdmissionController implements PoolMember {
       this.#isRereading = false;
       this.#adjustUsage(0, -reservedBytes);
       read.bytes = measureReply(reply);
-      const stepBytes = this.#estimateEncodedBytes(read.bytes);
+      const encodedBytes = this.#estimateEncodedBytes(read.bytes);
       // The result may have grown beyond its reservation.
-      if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
-        this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
+      if (encodedBytes <= reservedBytes || this.#fits(encodedBytes, 0)) {
+        this.#adjustUsage(encodedBytes + CHUNK_OVERHEAD_BYTES, 0);
         this.#rereads.shift();
         read.onReply(reply);
       }
@@ -485,15 +498,15 @@ export class AdmissionController implements PoolMember {
     this.#waitingWrites.shift();
     write.service.submit(write.request, write.options, (reply) => {
       const bytes = measureReply(reply);
-      const stepBytes = this.#estimateEncodedBytes(bytes);
+      const encodedBytes = this.#estimateEncodedBytes(bytes);
       if (write.bytes > 0 && reply.kind === 'done')
         this.#writeReservationBytesMax = Math.max(
           bytes,
           Math.floor(this.#writeReservationBytesMax * RESERVATION_DECAY),
         );
       this.#adjustUsage(0, -reservedBytes);
-      if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
-        this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
+      if (encodedBytes <= reservedBytes || this.#fits(encodedBytes, 0)) {
+        this.#adjustUsage(encodedBytes + CHUNK_OVERHEAD_BYTES, 0);
         write.onReply(reply);
       } else this.#deferResult({ reply, bytes, onReply: write.onReply });
       this.#admit();
@@ -502,8 +515,8 @@ export class AdmissionController implements PoolMember {
   }
 
   /**
-   * Keeps the result of a write until there is memory to encode it. The result counts with its full size, although it may share
-   * its strings with a local in-memory store.
+   * Keeps the result of a write until there is memory to encode it. The result is charged at its full size, even if its strings
+   * are shared with the node's in-memory store and so take no extra memory.
    */
   #deferResult(result: DeferredResult): void {
     if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes))

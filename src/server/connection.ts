@@ -5,7 +5,10 @@ import type { ServerMetrics } from './counters.ts';
 import type { TurnScheduler } from './turns.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 
-/** Limits for untrusted clients. Times are in milliseconds, on a clock that stops while the thread is paused. */
+/**
+ * Limits for untrusted clients. Times are in milliseconds, and do not include periods in which the server's thread is blocked or
+ * suspended.
+ */
 export const SERVER_LIMITS = {
   /**
    * The maximum number of connections served at once. A further connection gets an `overloaded` error as a JSON line, and is
@@ -13,8 +16,8 @@ export const SERVER_LIMITS = {
    */
   connectionsMax: 1024,
   /**
-   * The maximum number of connections from one remote address, so that one machine cannot lock out the others. A Kubernetes API server opens
-   * 125. Local clients are exempt.
+   * The maximum number of connections from one remote address, so that one machine cannot lock out the others. For comparison, a
+   * Kubernetes API server opens 125 connections. Local clients are exempt.
    */
   connectionsPerAddressMax: 256,
   /** The maximum number of rejected connections that stay open for their client to read the reason. Further ones are reset. */
@@ -43,8 +46,8 @@ export const SERVER_LIMITS = {
   /** The maximum total size of the pending requests and unread responses of all clients. See memory-budget.ts. */
   clientsBytesMax: 268_435_456,
   /**
-   * If a request has waited this long for memory, the server closes the connections that have left their responses unread for at
-   * least this long.
+   * If a request has waited this long for memory, the server evicts slow clients to free some. A client is slow if it has left
+   * its responses unread for this long.
    */
   evictionMs: 2_000,
   /** How long the client of a closing connection has to read its last response. */

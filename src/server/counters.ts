@@ -103,7 +103,7 @@ export interface Traffic {
   readonly sentBytes: number;
 }
 
-interface Client {
+interface ClientRecord {
   readonly sockets: Set<Socket>;
   /** The byte counts cover only closed connections. */
   receivedBytes: number;
@@ -114,11 +114,11 @@ interface Client {
  * Tracks the traffic of clients by address. Sockets count their own bytes, so tracking costs nothing until the totals are read.
  */
 export class ClientTraffic {
-  readonly #clients: Map<string, Client> = new Map();
-  /** These byte counts preserve the traffic of forgotten clients. */
-  #receivedBytes = 0;
-  #sentBytes = 0;
-  rejectedCount = 0;
+  readonly #clients: Map<string, ClientRecord> = new Map();
+  /** The bytes of clients that were removed from `#clients`, which still count towards the totals. */
+  #forgottenReceivedBytes = 0;
+  #forgottenSentBytes = 0;
+  rejectedConnectionCount = 0;
 
   /** Counts a connection until it closes. */
   add(socket: Socket): void {
@@ -141,7 +141,7 @@ export class ClientTraffic {
 
   /** The traffic of all clients since the server was opened. */
   get total(): Traffic {
-    let [connectionCount, receivedBytes, sentBytes] = [0, this.#receivedBytes, this.#sentBytes];
+    let [connectionCount, receivedBytes, sentBytes] = [0, this.#forgottenReceivedBytes, this.#forgottenSentBytes];
     for (const client of this.clients.values()) {
       connectionCount += client.connectionCount;
       receivedBytes += client.receivedBytes;
@@ -153,14 +153,14 @@ export class ClientTraffic {
   #forgetDisconnected(): void {
     for (const [address, client] of this.#clients) {
       if (client.sockets.size > 0) continue;
-      this.#receivedBytes += client.receivedBytes;
-      this.#sentBytes += client.sentBytes;
+      this.#forgottenReceivedBytes += client.receivedBytes;
+      this.#forgottenSentBytes += client.sentBytes;
       this.#clients.delete(address);
     }
   }
 }
 
-function measureTraffic({ sockets, receivedBytes, sentBytes }: Client): Traffic {
+function measureTraffic({ sockets, receivedBytes, sentBytes }: ClientRecord): Traffic {
   const sum = (count: (socket: Socket) => number): number =>
     [...sockets].reduce((total, socket) => total + count(socket), 0);
   return {

@@ -3,7 +3,7 @@ import { type IncomingMessage, type ServerResponse, createServer } from 'node:ht
 import { Deque } from '../lib/deque.ts';
 import { FIELDS_BYTES_MAX } from '../net/http2/hpack.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
-import { type Client, getOverloadError } from './etcd/call.ts';
+import { type ClientState, getOverloadError } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { READ_TIMED_OUT } from './etcd/errors.ts';
 import { type HttpResponse, type HttpListener, rejectHttp, serveHttp } from './etcd/gateway.ts';
@@ -13,7 +13,7 @@ import type { FairSocket } from './turns.ts';
 
 /** A long response is sent in chunks of this size, so that the node can do other work in between. */
 const CHUNK_BYTES = 262_144;
-/** The measured memory that Node.js uses for a request, besides its headers and body. */
+/** The memory that Node.js uses for a request besides its headers and body, as found by measurement. */
 const REQUEST_BYTES = 2048;
 /** Base64 adds a third to the size of keys and values. The rest of this factor allows for JSON field names. */
 const BASE64_EXPANSION = 1.5;
@@ -30,9 +30,9 @@ interface Exchange {
 export class Http1Connection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
-  readonly #client: Client;
+  readonly #client: ClientState;
   readonly #idleTimeout: IdleTimeout;
-  readonly #route: typeof serveHttp;
+  readonly #serveRequest: typeof serveHttp;
   /**
    * The requests without a complete response. Each request begins only after the earlier ones have finished, and so sees their
    * effects (RFC 9112, §9.3.2).
@@ -47,21 +47,21 @@ export class Http1Connection implements Connection {
 
   /**
    * @param socket a socket that has not been read yet
-   * @param route serves each request
+   * @param serveRequest is called for each request
    */
-  constructor(socket: FairSocket, host: ConnectionHost, context: Context, route: typeof serveHttp = serveHttp) {
-    this.#route = route;
+  constructor(socket: FairSocket, host: ConnectionHost, context: Context, serveRequest: typeof serveHttp = serveHttp) {
+    this.#serveRequest = serveRequest;
     this.#socket = socket;
     this.#host = host;
     this.#idleTimeout = new IdleTimeout(socket, host);
     const unsentBytes = (): number => this.#exchanges.peek()?.output.unsentBytes ?? socket.writableLength;
     const admission = new ConnectionAdmission(
       host.limits,
-      { unsentBytes, destroy: () => this.destroy(), encodedBytesPerByte: BASE64_EXPANSION },
+      { unsentBytes, destroy: () => this.destroy(), encodingExpansionFactor: BASE64_EXPANSION },
       host.budget,
     );
-    const nowMs = (): number => socket.readInputClock(host.nowMs());
-    this.#client = { context, admission, nowMs, runInTurn: (task) => socket.runInTurn(task) };
+    const nowMs = (): number => socket.getDeadlineClockMs(host.nowMs());
+    this.#client = { context, admission, nowMs, scheduleTask: (task) => socket.scheduleTask(task) };
     socket.once('close', () => {
       admission.close();
       // Node.js reports the close only for the response that was in progress.
@@ -76,22 +76,22 @@ export class Http1Connection implements Connection {
 
   check(): void {
     const { limits } = this.#host;
-    const inputClockMs = this.#client.nowMs();
+    const deadlineClockMs = this.#client.nowMs();
     this.#client.admission.poll();
-    this.#endIfLate();
+    this.#failOverdueRequest();
     const idleState = this.#idleTimeout.check();
     const isReceivingHeaders = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
-    this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputClockMs) : undefined;
-    const areHeadersLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.partialRequestMs;
-    // Node.js stops reading when too many requests queue behind a response that never ends. Node.js would then not notice that
-    // the client has disconnected, so such a connection is closed once it is idle.
+    this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? deadlineClockMs) : undefined;
+    const areHeadersOverdue = deadlineClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.partialRequestMs;
+    // Node.js stops reading when too many requests queue behind a response that never ends. It would then miss a disconnect of
+    // the client, so such a connection is closed once it is idle.
     const isBlockedAndIdle = idleState === 'idle' && this.#socket.isBlocked;
-    if (idleState === 'stalled' || areHeadersLate || isBlockedAndIdle) this.destroy();
+    if (idleState === 'stalled' || areHeadersOverdue || isBlockedAndIdle) this.destroy();
     else if (idleState === 'idle' && this.#exchanges.length === 0) this.finish();
   }
 
   /** Fails a request that does not arrive in time, and ends the connection. */
-  #endIfLate(): void {
+  #failOverdueRequest(): void {
     const { listener, response } = this.#newestExchange ?? {};
     if (listener?.isLate !== true || response === undefined) return;
     response.shouldKeepAlive = false;
@@ -116,7 +116,7 @@ export class Http1Connection implements Connection {
     const listener =
       reservedBytes === undefined
         ? rejectHttp(output, getOverloadError(admission))
-        : this.#route({ method, path, origin: headers.origin }, output, this.#client);
+        : this.#serveRequest({ method, path, origin: headers.origin }, output, this.#client);
     this.#newestExchange = { listener, output, response, reservedBytes: reservedBytes ?? 0 };
     this.#exchanges.push(this.#newestExchange);
     this.#limitPipeline();
@@ -137,7 +137,7 @@ export class Http1Connection implements Connection {
 
   /** Stops reading while too many requests wait for their responses. */
   #limitPipeline(): void {
-    this.#socket.holdInput(this.#exchanges.length > this.#host.limits.inFlightMax);
+    this.#socket.setInputHeld(this.#exchanges.length > this.#host.limits.inFlightMax);
   }
 
   /** Removes the oldest exchange and frees its memory. */

@@ -4,7 +4,7 @@ import { type HeaderField, Http2Code } from '../net/http2/frames.ts';
 import { CLIENT_STREAM_PATH } from '../net/client-stream.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../net/http2/connection.ts';
 import type { Connection, ConnectionHost } from './connection.ts';
-import type { Client } from './etcd/call.ts';
+import type { ClientState } from './etcd/call.ts';
 import type { Context } from './etcd/context.ts';
 import { type HttpResponse, type HttpListener, serveHttp } from './etcd/gateway.ts';
 import { READ_TIMED_OUT } from './etcd/errors.ts';
@@ -14,7 +14,10 @@ import { IdleTimeout } from './idle-timeout.ts';
 import { NativeCall } from './native/stream.ts';
 import type { FairSocket } from './turns.ts';
 
-/** Calls that require a leader fail after this long without one. The value equals three of etcd's election timeouts. */
+/**
+ * Calls that require a leader fail after the node has had no leader for this long. The value is three times etcd's election
+ * timeout.
+ */
 const NO_LEADER_TIMEOUT_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
@@ -27,7 +30,7 @@ const IGNORE_STREAM: StreamListener = {
 export class Http2ClientConnection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
-  readonly #client: Client;
+  readonly #client: ClientState;
   readonly #http2: Http2Connection;
   readonly #idleTimeout: IdleTimeout;
   readonly #calls: Set<GrpcCall | NativeCall> = new Set();
@@ -51,8 +54,8 @@ export class Http2ClientConnection implements Connection {
     this.#leaderSeenAtMs = host.nowMs();
     const owner = { unsentBytes: () => this.#http2.unsentBytes, destroy: () => this.destroy() };
     const admission = new ConnectionAdmission(host.limits, owner, host.budget);
-    const nowMs = (): number => socket.readInputClock(host.nowMs());
-    this.#client = { context, admission, nowMs, runInTurn: (task) => socket.runInTurn(task) };
+    const nowMs = (): number => socket.getDeadlineClockMs(host.nowMs());
+    this.#client = { context, admission, nowMs, scheduleTask: (task) => socket.scheduleTask(task) };
     socket.once('close', () => admission.close());
     this.#http2 = new Http2Connection(socket, {
       role: 'server',
@@ -62,12 +65,12 @@ export class Http2ClientConnection implements Connection {
 
   check(): void {
     const { limits, nowMs } = this.#host;
-    const inputClockMs = this.#client.nowMs();
+    const deadlineClockMs = this.#client.nowMs();
     const idleState = this.#idleTimeout.check();
     const { summary, testControls } = this.#client.context.service;
     if (summary.leader !== 0) this.#leaderSeenAtMs = nowMs();
-    // The test server has its own clock. By the time it reports no leader, it has already waited for an election, so no further
-    // timeout applies.
+    // The test server (`oxide-etcd`) runs on a simulated clock. By the time it reports no leader, it has already waited for an
+    // election, so no further timeout applies.
     const isLeaderless =
       nowMs() - this.#leaderSeenAtMs > NO_LEADER_TIMEOUT_MS || (summary.leader === 0 && testControls !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
@@ -75,13 +78,13 @@ export class Http2ClientConnection implements Connection {
     this.#client.admission.poll();
     const { partialFrameId } = this.#http2;
     if (partialFrameId === undefined || partialFrameId !== this.#lastPartialFrameId)
-      this.#partialFrameSinceMs = inputClockMs;
+      this.#partialFrameSinceMs = deadlineClockMs;
     this.#lastPartialFrameId = partialFrameId;
-    const isFrameLate = inputClockMs - this.#partialFrameSinceMs > limits.partialRequestMs;
+    const isFrameOverdue = deadlineClockMs - this.#partialFrameSinceMs > limits.partialRequestMs;
     const isDrained = this.#finishBeganAtMs !== undefined && this.#openStreamCount === 0;
     if (
       idleState === 'stalled' ||
-      isFrameLate ||
+      isFrameOverdue ||
       (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs)
     )
       this.destroy();

@@ -17,8 +17,8 @@ export class IdleTimeout {
   readonly #host: Pick<ConnectionHost, 'limits' | 'nowMs'>;
   #sentBytes = 0;
   #readBytes = 0;
-  /** The time since which the client has read none of the data in the socket, or undefined while the socket is empty. */
-  #waitingSinceMs: number | undefined;
+  /** When the client was last seen to read from the pending output, or undefined while no output is pending. */
+  #stalledSinceMs: number | undefined;
 
   constructor(socket: Counters, host: Pick<ConnectionHost, 'limits' | 'nowMs'>) {
     this.#socket = socket;
@@ -29,7 +29,7 @@ export class IdleTimeout {
   /**
    * Compares the socket's counters with those of the previous call.
    *
-   * @returns `stalled` if the client has read none of the data in the socket for `writeStallMs`, `idle` if there has been no
+   * @returns `stalled` if the client has read none of the pending output for `writeStallMs`, `idle` if there has been no
    * traffic for `idleMs`, and otherwise undefined
    */
   check(): 'stalled' | 'idle' | undefined {
@@ -41,10 +41,10 @@ export class IdleTimeout {
     if (hasClientRead || bytesRead !== this.#readBytes) this.#activeAtMs = nowMs;
     [this.#sentBytes, this.#readBytes] = [sentBytes, bytesRead];
     if (writableLength === 0) {
-      this.#waitingSinceMs = undefined;
+      this.#stalledSinceMs = undefined;
       return nowMs - this.#activeAtMs > idleMs ? 'idle' : undefined;
     }
-    if (hasClientRead || this.#waitingSinceMs === undefined) this.#waitingSinceMs = nowMs;
-    return nowMs - this.#waitingSinceMs > writeStallMs ? 'stalled' : undefined;
+    if (hasClientRead || this.#stalledSinceMs === undefined) this.#stalledSinceMs = nowMs;
+    return nowMs - this.#stalledSinceMs > writeStallMs ? 'stalled' : undefined;
   }
 }

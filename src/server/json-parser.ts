@@ -2,7 +2,7 @@
 import { OxideError } from '../lib/errors.ts';
 import { parseJson as parseJsonText, describeValue } from '../lib/validate.ts';
 
-/** A JSON value. In objects `__proto__` is an ordinary name. */
+/** A JSON value. In objects, `__proto__` is treated like any other property name. */
 export type JsonValue =
   | string
   | number
@@ -13,7 +13,8 @@ export type JsonValue =
 
 export const JSON_DEPTH_MAX = 32;
 /**
- * The maximum number of values in one text, which limits the memory for input such as `[[],[],…`. A request has about a dozen.
+ * The maximum number of values in one text, which limits the memory for input such as `[[],[],…`. A typical request has about a
+ * dozen values.
  */
 export const JSON_VALUES_MAX = 1024;
 

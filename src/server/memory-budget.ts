@@ -21,8 +21,8 @@ const POLL_MS_MIN = 10;
 /** The interval doubles up to this limit while nothing changes, so that stalled clients cost little CPU. */
 const POLL_MS_MAX = 160;
 /**
- * A watch loses nothing by waiting. So before another client is evicted to free memory, a watch waits this many times longer than
- * a request does.
+ * Before a slow client is evicted to free memory for a watch, the watch waits this many times longer than a request would. A
+ * delay does no harm to a watch, because it can read its changes again later.
  */
 const STREAM_EVICTION_FACTOR = 5;
 
@@ -48,8 +48,8 @@ export class MemoryBudget {
   }
 
   /**
-   * Whether the server rejects new requests of all clients. It does so as soon as requests take three quarters of the whole
-   * budget, which leaves memory for partly received requests to complete.
+   * Whether the server rejects new requests from all clients. It does so when the budget is used up, or when requests alone take
+   * three quarters of it. The remaining quarter lets partly received requests complete.
    */
   get isFull(): boolean {
     return this.#requestBytes >= 0.75 * this.#bytesMax || this.usedBytes >= this.#bytesMax;
@@ -71,7 +71,8 @@ export class MemoryBudget {
 
   /**
    * Reserves memory for a watch until {@link release}. Watches count against the quarter of the budget that is meant for
-   * requests. They can stay open indefinitely, so a connection's watches may use only as much of that quarter as remains free.
+   * requests. A watch can stay open indefinitely, so one connection must not take the whole quarter: its watches may hold at most
+   * as many bytes as are still free.
    *
    * @param ownBytes the bytes that the connection's watches hold already
    */
@@ -90,8 +91,8 @@ export class MemoryBudget {
   }
 }
 
-/** One connection, as its pool sees it. */
-export interface PoolMember {
+/** The interface through which a pool monitors and controls one connection. */
+export interface PooledConnection {
   /** The bytes of responses that the client has not read. */
   readonly unreadBytes: number;
   /** Whether the connection has work that waits for memory or for the client. */
@@ -105,12 +106,12 @@ export interface PoolMember {
 }
 
 /**
- * For each of two states, the time of the periodic check that first saw the member in that state. The time is Infinity while the
- * member is not in the state.
+ * When a periodic check first found the connection to be slow or starved. A time is Infinity while the connection is not in that
+ * state.
  */
-interface MemberTimes {
-  /** A member is behind while its unread responses exceed the guaranteed share. */
-  behindSinceMs: number;
+interface EvictionTimes {
+  /** A connection is slow while its unread responses exceed `GUARANTEED_RESPONSE_BYTES`. */
+  slowSinceMs: number;
   starvedSinceMs: number;
 }
 
@@ -122,8 +123,8 @@ export class ResponsePool {
   usedBytes = 0;
   readonly #bytesMax: number;
   readonly #evictionMs: number;
-  /** The members that use memory or wait for it. */
-  readonly #members: Map<PoolMember, MemberTimes> = new Map();
+  /** The connections that use memory or wait for it. */
+  readonly #connections: Map<PooledConnection, EvictionTimes> = new Map();
   #isPollScheduled = false;
   #pollMs = POLL_MS_MIN;
 
@@ -142,16 +143,17 @@ export class ResponsePool {
     return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, this.#bytesMax - this.usedBytes);
   }
 
-  /** Registers a member until {@link remove}. While any member is waiting, the pool polls all members. */
-  add(member: PoolMember): void {
-    if (!this.#members.has(member)) this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
-    if (!member.isWaiting || this.#isPollScheduled) return;
+  /** Registers a connection until {@link remove}. While any connection is waiting, the pool polls all of them. */
+  add(connection: PooledConnection): void {
+    if (!this.#connections.has(connection))
+      this.#connections.set(connection, { slowSinceMs: Infinity, starvedSinceMs: Infinity });
+    if (!connection.isWaiting || this.#isPollScheduled) return;
     this.#isPollScheduled = true;
     setTimeout(() => this.#pollAll(), this.#pollMs).unref();
   }
 
-  remove(member: PoolMember): void {
-    this.#members.delete(member);
+  remove(connection: PooledConnection): void {
+    this.#connections.delete(connection);
   }
 
   /** Resets the polling interval after a client has read something, because waiting work may soon fit. */
@@ -159,39 +161,40 @@ export class ResponsePool {
     this.#pollMs = POLL_MS_MIN;
   }
 
-  /** Records that a member was granted memory and so is not starved, and moves it behind the other waiting members. */
-  markServed(member: PoolMember): void {
+  /** Records that a connection was granted memory and so is not starved, and moves it behind the other waiting connections. */
+  markServed(connection: PooledConnection): void {
     this.pollSooner();
-    const times = this.#members.get(member);
+    const times = this.#connections.get(connection);
     if (times === undefined) return;
     times.starvedSinceMs = Infinity;
-    this.#members.delete(member);
-    this.#members.set(member, times);
+    this.#connections.delete(connection);
+    this.#connections.set(connection, times);
   }
 
   /**
-   * If a member has been starved for `evictionMs`, or the whole budget is full, evicts the members that have left responses
-   * unread for `evictionMs`. Those with the most unread bytes go first.
+   * Evicts slow connections when memory is short. A connection is evicted only if it has left responses unread for `evictionMs`,
+   * and those with the most unread bytes go first. Memory is short if the whole budget is full, or if some connection has been
+   * starved for `evictionMs`.
    */
   check(nowMs: number, isFull: () => boolean): void {
-    const starvedMembers: PoolMember[] = [];
-    const slowMembers: PoolMember[] = [];
-    for (const [member, times] of this.#members) {
-      const isBehind = member.unreadBytes > GUARANTEED_RESPONSE_BYTES;
-      times.behindSinceMs = isBehind ? Math.min(times.behindSinceMs, nowMs) : Infinity;
-      times.starvedSinceMs = member.isStarved ? Math.min(times.starvedSinceMs, nowMs) : Infinity;
-      if (nowMs - times.behindSinceMs >= this.#evictionMs) slowMembers.push(member);
-      if (nowMs - times.starvedSinceMs >= this.#evictionMs) starvedMembers.push(member);
+    const starvedConnections: PooledConnection[] = [];
+    const slowConnections: PooledConnection[] = [];
+    for (const [connection, times] of this.#connections) {
+      const isSlow = connection.unreadBytes > GUARANTEED_RESPONSE_BYTES;
+      times.slowSinceMs = isSlow ? Math.min(times.slowSinceMs, nowMs) : Infinity;
+      times.starvedSinceMs = connection.isStarved ? Math.min(times.starvedSinceMs, nowMs) : Infinity;
+      if (nowMs - times.slowSinceMs >= this.#evictionMs) slowConnections.push(connection);
+      if (nowMs - times.starvedSinceMs >= this.#evictionMs) starvedConnections.push(connection);
     }
-    for (const member of slowMembers.toSorted((a, b) => b.unreadBytes - a.unreadBytes)) {
-      if (!isFull() && !starvedMembers.some(({ isStarved }) => isStarved)) return;
-      member.evict();
+    for (const connection of slowConnections.toSorted((a, b) => b.unreadBytes - a.unreadBytes)) {
+      if (!isFull() && !starvedConnections.some(({ isStarved }) => isStarved)) return;
+      connection.evict();
     }
   }
 
   #pollAll(): void {
     this.#isPollScheduled = false;
     this.#pollMs = Math.min(2 * this.#pollMs, POLL_MS_MAX);
-    for (const member of Array.from(this.#members.keys())) member.poll();
+    for (const connection of Array.from(this.#connections.keys())) connection.poll();
   }
 }

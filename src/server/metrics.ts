@@ -45,7 +45,12 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
     ]),
     ...formatFamily('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
     ...formatGauge('oxide_kv_raft_term', 'The term of the node', raft.term),
-    ...formatFamily('oxide_kv_peer_lag_entries', 'gauge', 'Entries that a peer lags behind this leader', lags),
+    ...formatFamily(
+      'oxide_kv_peer_lag_entries',
+      'gauge',
+      'Number of entries by which a peer lags behind this leader',
+      lags,
+    ),
   ];
 }
 
@@ -57,13 +62,25 @@ function formatStorageMetrics(status: NodeStatus): readonly string[] {
       ? []
       : [
           ...formatGauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
-          ...formatGauge('etcd_server_quota_backend_bytes', 'Data, log and free space', usedBytes + freeBytes),
+          ...formatGauge(
+            'etcd_server_quota_backend_bytes',
+            'Size of the data and the log, plus free disk space',
+            usedBytes + freeBytes,
+          ),
         ];
   return [
-    ...formatGauge('etcd_mvcc_db_total_size_in_bytes', 'Data and log', usedBytes),
-    ...formatGauge('etcd_debugging_mvcc_db_total_size_in_bytes', 'Data and log (older name)', usedBytes),
-    ...formatGauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'Data and log; all is in use', usedBytes),
-    ...formatGauge('etcd_debugging_mvcc_keys_total', 'Keys', status.keys),
+    ...formatGauge('etcd_mvcc_db_total_size_in_bytes', 'Size of the data and the log', usedBytes),
+    ...formatGauge(
+      'etcd_debugging_mvcc_db_total_size_in_bytes',
+      'Size of the data and the log (older name of this metric)',
+      usedBytes,
+    ),
+    ...formatGauge(
+      'etcd_mvcc_db_total_size_in_use_in_bytes',
+      'Size in use, which always equals the total size',
+      usedBytes,
+    ),
+    ...formatGauge('etcd_debugging_mvcc_keys_total', 'Number of keys', status.keys),
     ...formatGauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
     ...formatGauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
     ...freeSpaceLines,
@@ -83,12 +100,14 @@ function formatNodeMetrics(
   const [sentSamples, receivedSamples, failureSamples] = [
     collectSamples('To', 'sentBytes'),
     collectSamples('From', 'receivedBytes'),
-    collectSamples('To', 'failedCount'),
+    collectSamples('To', 'failedSendCount'),
   ];
   return [
     ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChangeCount),
-    ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncDurations]]),
-    ...formatHistogram('etcd_disk_backend_commit_duration_seconds', 'Batches of entries applied to the store', [
+    ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Latency of syncing the log to disk', [
+      [{}, syncDurations],
+    ]),
+    ...formatHistogram('etcd_disk_backend_commit_duration_seconds', 'Latency of applying a batch of entries', [
       [{}, applyDurations],
     ]),
     ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sentSamples),
@@ -96,7 +115,7 @@ function formatNodeMetrics(
     ...formatFamily(
       'etcd_network_peer_sent_failures_total',
       'counter',
-      'Batches dropped because a peer is unreachable or does not read',
+      'Batches of messages dropped because a peer is unreachable or does not read',
       failureSamples,
     ),
     ...formatHistogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', roundTripSeries),
@@ -114,7 +133,7 @@ function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
   const durationSeries = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
     ...formatGauge('etcd_server_proposals_pending', 'Pending client writes', writes.pendingCount),
-    ...formatCounter('etcd_server_proposals_failed_total', 'Writes of clients that ended in an error', failedCount),
+    ...formatCounter('etcd_server_proposals_failed_total', 'Failed client writes', failedCount),
     ...formatFamily('oxide_kv_requests_total', 'counter', 'Answered requests, of all protocols', outcomes.flat()),
     ...formatHistogram('oxide_kv_request_duration_seconds', 'Latency of requests', durationSeries),
   ];
@@ -145,7 +164,7 @@ function formatGrpcCode(outcome: CallOutcome): string {
 }
 
 function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
-  const { total, rejectedCount } = traffic;
+  const { total, rejectedConnectionCount } = traffic;
   const clients = [...traffic.clients];
   const collectPerClient = (getValue: (clientTraffic: typeof total) => number): readonly Sample[] =>
     clients.map(([client, each]) => [{ client }, getValue(each)]);
@@ -162,7 +181,11 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
     ...formatFamily('oxide_kv_client_connections', 'gauge', 'Open connections, by address', connectionSamples),
     ...formatFamily('oxide_kv_client_received_bytes_total', 'counter', 'Bytes received, by address', receivedSamples),
     ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sentSamples),
-    ...formatCounter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
+    ...formatCounter(
+      'oxide_kv_connections_refused_total',
+      'Connections refused because of a connection limit',
+      rejectedConnectionCount,
+    ),
   ];
 }
 

@@ -35,7 +35,7 @@ export function detectProtocol(text: string): Protocol | undefined {
 export class MuxConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
-  /** When the first byte arrived. Until then, this is when the connection was opened. */
+  /** When the first byte arrived or, if none has arrived yet, when the connection was opened. */
   #waitingSinceMs: number;
   readonly #onReadable = (): void => this.#readFirstBytes();
   #firstBytes: Buffer = Buffer.alloc(0);

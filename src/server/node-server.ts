@@ -45,7 +45,7 @@ export class NodeServer {
   readonly port: number;
   readonly #server: Server;
   readonly #host: ConnectionHost;
-  /** Maps each open connection to the address whose limit it counts against. */
+  /** Maps each open connection to the remote address under which `#addressCounts` has counted it. */
   readonly #connections: Map<MuxConnection, string> = new Map();
   readonly #addressCounts: AddressCounts;
   readonly #rejectedConnections: Set<Connection> = new Set();
@@ -55,7 +55,7 @@ export class NodeServer {
   #nowMs = 0;
   #sweptAtMs: number = performance.now();
   #closePromise: Promise<void> | undefined;
-  #onEmpty: (() => void) | undefined;
+  #onAllConnectionsClosed: (() => void) | undefined;
 
   /**
    * Opens the port.
@@ -128,8 +128,8 @@ export class NodeServer {
 
   async #close(lingerMs: number): Promise<void> {
     const portClosed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    const connectionsClosed = new Promise<void>((resolve) => (this.#onEmpty = resolve));
-    this.#resolveIfEmpty();
+    const connectionsClosed = new Promise<void>((resolve) => (this.#onAllConnectionsClosed = resolve));
+    this.#notifyIfAllConnectionsClosed();
     for (const connection of this.#connections.keys()) connection.finish();
     const lingerTimer = setTimeout(() => {
       for (const connection of [...this.#connections.keys(), ...this.#rejectedConnections]) connection.destroy();
@@ -146,13 +146,13 @@ export class NodeServer {
   #findOverload(): ErrorReply | undefined {
     const { budget, limits } = this.#host;
     if (budget.isFull)
-      return createErrorReply('unavailable', 'It is at its memory limit for the requests of all clients');
+      return createErrorReply('unavailable', 'The node is at its memory limit for the requests of all clients');
     if (this.#connections.size < limits.connectionsMax) return undefined;
-    return createErrorReply('unavailable', `It is at its limit of ${limits.connectionsMax} connections`);
+    return createErrorReply('unavailable', `The node is at its limit of ${limits.connectionsMax} connections`);
   }
 
-  #resolveIfEmpty(): void {
-    if (this.#connections.size === 0 && this.#rejectedConnections.size === 0) this.#onEmpty?.();
+  #notifyIfAllConnectionsClosed(): void {
+    if (this.#connections.size === 0 && this.#rejectedConnections.size === 0) this.#onAllConnectionsClosed?.();
   }
 
   #accept(socket: Socket): void {
@@ -167,19 +167,19 @@ export class NodeServer {
     socket.once('close', () => {
       this.#addressCounts.remove(address);
       this.#connections.delete(connection);
-      this.#resolveIfEmpty();
+      this.#notifyIfAllConnectionsClosed();
     });
   }
 
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
   #reject(socket: Socket, reason: string): void {
-    this.#host.metrics.traffic.rejectedCount += 1;
+    this.#host.metrics.traffic.rejectedConnectionCount += 1;
     if (this.#rejectedConnections.size >= this.#host.limits.rejectedConnectionsMax) return void socket.destroy();
     const connection = new JsonConnection(socket, this.#host);
     this.#rejectedConnections.add(connection);
     socket.once('close', () => {
       this.#rejectedConnections.delete(connection);
-      this.#resolveIfEmpty();
+      this.#notifyIfAllConnectionsClosed();
     });
     connection.reject({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${reason}` });
   }

@@ -1,4 +1,4 @@
-/** Limits a request that is still arriving. The received part counts against the memory budget, and the rest has a deadline. */
+/** Limits the memory and the time that a partly received request may take. */
 import type { ConnectionAdmission } from './admission.ts';
 
 /** Tracks the received bytes of one HTTP request, or of a stream of requests. */
@@ -16,14 +16,20 @@ export class ReadDeadline {
   /** The memory that was reserved with {@link ConnectionAdmission.reserve}. */
   #reservedBytes = 0;
 
-  /** @param isRequestRequired whether the deadline starts at once; a stream may stay open without sending any request */
+  /**
+   * @param isRequestRequired whether the deadline starts at once. It is false for a stream, which may stay open without sending
+   * any request.
+   */
   constructor(admission: ConnectionAdmission, nowMs: () => number, isRequestRequired: boolean) {
     this.#admission = admission;
     this.#nowMs = nowMs;
     this.#startedAtMs = isRequestRequired ? nowMs() : undefined;
   }
 
-  /** Whether a request has stalled or is too slow. Each byte received extends the deadline by a millisecond. */
+  /**
+   * Whether a request has stalled or arrives too slowly. Each byte received extends the deadline by a millisecond, up to
+   * `partialRequestMs` after the last chunk.
+   */
   get isLate(): boolean {
     const startedAtMs = this.#startedAtMs ?? Infinity;
     const timeoutStartMs = Math.max(startedAtMs, Math.min(this.#lastChunkAtMs, startedAtMs + this.#receivedBytes));
@@ -41,7 +47,10 @@ export class ReadDeadline {
     return true;
   }
 
-  /** Restarts the deadline of an incomplete request. Call it while the server itself keeps the client from sending the rest. */
+  /**
+   * Restarts the deadline of an incomplete request. Call it while the server is not reading, because that delay is not the
+   * client's fault.
+   */
   postpone(): void {
     if (this.#startedAtMs !== undefined) this.#startedAtMs = Math.max(this.#startedAtMs, this.#nowMs());
   }

@@ -15,10 +15,10 @@ import { LIMITS, type Reply } from '../net/protocol.ts';
 /** The overhead of a change besides its key and values. */
 const CHANGE_BYTES = 64;
 /**
- * A watch whose client is slow drops changes, and later reads them from the node again. This is the maximum size of the changes
- * that the watches of one call read again at a time.
+ * A watch whose client is slow drops changes, and later reads them from the node again. One call can have many such watches. This
+ * constant limits the total size of the changes that they read again at once.
  */
-const BATCH_BYTES_MAX = 1_048_576;
+const RESUME_BATCH_BYTES_MAX = 1_048_576;
 
 export function measureChanges(changes: readonly Change[]): number {
   return sum(changes, measureChange);
@@ -29,14 +29,14 @@ export function measureChange({ key, value, previous }: Change): number {
 }
 
 /** Selects the watches to resume together. `pausedWatches` maps each watch to the size of the changes that it has dropped. */
-export function selectBatch<W>(pausedWatches: ReadonlyMap<W, number>): {
+export function selectWatchesToResume<W>(pausedWatches: ReadonlyMap<W, number>): {
   readonly watches: readonly W[];
   readonly bytes: number;
 } {
   const watches: W[] = [];
   let bytes = 0;
   for (const [watch, droppedBytes] of pausedWatches) {
-    if (watches.length > 0 && bytes + droppedBytes > BATCH_BYTES_MAX) break;
+    if (watches.length > 0 && bytes + droppedBytes > RESUME_BATCH_BYTES_MAX) break;
     watches.push(watch);
     bytes += droppedBytes;
   }

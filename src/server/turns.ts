@@ -1,7 +1,7 @@
 /**
  * Shares the time of the node's thread among its clients. One read from a socket can hold thousands of requests, and while they
  * are served the node sends no heartbeat. So input reaches the protocols in small slices, and the connections are served
- * round-robin. All connections together get a limited time in each iteration of the event loop, which is called a turn.
+ * round-robin. A turn is one iteration of the event loop, and all connections together get a limited time in each turn.
  */
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -64,7 +64,9 @@ export class FairSocket extends Duplex {
   bytesRead = 0;
   readonly #socket: Socket;
   readonly #scheduler: TurnScheduler;
-  /** Work for input that was already handed over. No further input is handed over until this work is done. */
+  /**
+   * Deferred work on input that the protocol has already received. The protocol gets no further input until this work is done.
+   */
   readonly #tasks: Deque<Task> = new Deque(Infinity);
   /** The unprocessed rest of the last read. The socket is paused until this buffer is empty. */
   #input: Buffer = EMPTY_BUFFER;
@@ -74,7 +76,7 @@ export class FairSocket extends Duplex {
   #isScheduled = false;
   /** The total time for which the input has been blocked or has waited for the scheduler. */
   #waitedMs = 0;
-  /** The server's time at the last call of {@link readInputClock}. */
+  /** The server's time at the last call of {@link getDeadlineClockMs}. */
   #clockReadAtMs: number | undefined;
 
   constructor(socket: Socket, scheduler: TurnScheduler) {
@@ -107,24 +109,27 @@ export class FairSocket extends Duplex {
   }
 
   /**
-   * Returns the current time on the clock that read deadlines use. This clock stops while the input is blocked or waits for the
-   * scheduler, so that a client does not time out because the server is busy. Call this method whenever the server's clock,
-   * `nowMs`, has advanced.
+   * Returns the time for read deadlines: the server's time `nowMs`, minus all the time for which the input was blocked or waited
+   * for the scheduler. A client therefore does not time out because the server is busy. Call this method whenever `nowMs` has
+   * advanced.
    */
-  readInputClock(nowMs: number): number {
+  getDeadlineClockMs(nowMs: number): number {
     if (this.#isScheduled || this.isBlocked) this.#waitedMs += nowMs - (this.#clockReadAtMs ?? nowMs);
     this.#clockReadAtMs = nowMs;
     return nowMs - this.#waitedMs;
   }
 
-  /** Stops or continues the input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls itself. */
-  holdInput(isHeld: boolean): void {
+  /**
+   * Stops or resumes the delivery of input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls
+   * itself.
+   */
+  setInputHeld(isHeld: boolean): void {
     this.#isInputHeld = isHeld;
     this.#schedule();
   }
 
   /** Runs expensive work when the scheduler next serves this connection. The work is dropped if the connection closes. */
-  runInTurn(task: Task): void {
+  scheduleTask(task: Task): void {
     this.#tasks.push(task);
     this.#schedule();
   }

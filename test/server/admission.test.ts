@@ -19,12 +19,12 @@ class Client {
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
-  // `encodedBytesPerByte` is how much a value can grow in a response: 1 for a binary encoding, and 6 for JSON's escapes.
-  constructor(encodedBytesPerByte: number) {
+  // `encodingExpansionFactor` is how much a value can grow in a response: 1 for a binary encoding, and 6 for JSON's escapes.
+  constructor(encodingExpansionFactor: number) {
     this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
       destroy: () => expect.fail(),
-      encodedBytesPerByte,
+      encodingExpansionFactor,
     });
     this.service.apply(createPut('large', 'v'.repeat(VALUE_BYTES)));
     this.service.apply(createPut('small', 'v'));

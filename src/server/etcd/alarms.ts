@@ -1,6 +1,6 @@
 /**
  * Implements etcd's `Alarm`. A node raises no alarms: `Status` and `/readyz` report its problems, and it accepts writes again by
- * itself when its disk has free space. The test server lets clients raise `NOSPACE`, so that they can test how they handle a full
+ * itself when its disk has free space. The test server (`oxide-etcd`) lets clients raise `NOSPACE`, so that they can test how they handle a full
  * store.
  */
 import { EtcdError } from '../../net/etcd-errors.ts';

@@ -5,10 +5,10 @@ import { Deque } from '../../lib/deque.ts';
 import { type ConnectionAdmission, Permit } from '../admission.ts';
 import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
-import { type CallOutcome, TOO_MANY_CLIENTS, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
+import { type CallOutcome, MEMORY_BUDGET_FULL, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
 
-/** How many messages of a stream are processed before other connections get their turn. One frame can hold thousands. */
-const MESSAGES_PER_STEP = 64;
+/** How many messages of a stream are processed before other connections are served. One frame can hold thousands. */
+const MESSAGES_PER_BATCH = 64;
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 
 export interface CallOutput extends Output<unknown> {
@@ -16,31 +16,31 @@ export interface CallOutput extends Output<unknown> {
 }
 
 /** The per-connection state that all calls of a client share. */
-export interface Client {
+export interface ClientState {
   readonly context: Context;
   readonly admission: ConnectionAdmission;
-  /** See `FairSocket.runInTurn`. */
-  readonly runInTurn: (task: () => void) => void;
-  /** The clock that read deadlines use. See `FairSocket.readInputClock`. */
+  /** Runs a task when the scheduler next serves this connection. See `FairSocket.scheduleTask`. */
+  readonly scheduleTask: (task: () => void) => void;
+  /** The clock that read deadlines use. See `FairSocket.getDeadlineClockMs`. */
   readonly nowMs: () => number;
 }
 
 /** Returns the error for a request that exceeds the memory limits. */
 export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
-  return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
+  return budget.isFull ? MEMORY_BUDGET_FULL : TOO_MANY_REQUESTS;
 }
 
 /**
- * Processes the messages of a stream in order, at most {@link MESSAGES_PER_STEP} each time the scheduler serves the connection.
+ * Processes the messages of a stream in order, at most {@link MESSAGES_PER_BATCH} each time the scheduler serves the connection.
  */
-class StepRunner {
-  readonly #runInTurn: Client['runInTurn'];
+class BatchRunner {
+  readonly #scheduleTask: ClientState['scheduleTask'];
   /** The connection hands over no further input while work waits, which bounds this queue. */
   readonly #waitingTasks: Deque<() => void> = new Deque(Infinity);
-  #remainingCount = MESSAGES_PER_STEP;
+  #remainingCount = MESSAGES_PER_BATCH;
 
-  constructor(runInTurn: Client['runInTurn']) {
-    this.#runInTurn = runInTurn;
+  constructor(scheduleTask: ClientState['scheduleTask']) {
+    this.#scheduleTask = scheduleTask;
   }
 
   run(work: () => void): void {
@@ -49,16 +49,16 @@ class StepRunner {
       return work();
     }
     this.#waitingTasks.push(work);
-    if (this.#waitingTasks.length === 1) this.#runInTurn(() => this.#runStep());
+    if (this.#waitingTasks.length === 1) this.#scheduleTask(() => this.#runBatch());
   }
 
-  #runStep(): void {
-    for (this.#remainingCount = MESSAGES_PER_STEP; this.#remainingCount > 0; this.#remainingCount -= 1) {
+  #runBatch(): void {
+    for (this.#remainingCount = MESSAGES_PER_BATCH; this.#remainingCount > 0; this.#remainingCount -= 1) {
       const work = this.#waitingTasks.shift();
       if (work === undefined) return;
       work();
     }
-    if (this.#waitingTasks.length > 0) this.#runInTurn(() => this.#runStep());
+    if (this.#waitingTasks.length > 0) this.#scheduleTask(() => this.#runBatch());
   }
 }
 
@@ -68,14 +68,14 @@ class StepRunner {
  */
 export function openCall(
   method: Method<unknown, unknown>,
-  { context, admission, runInTurn }: Client,
+  { context, admission, scheduleTask }: ClientState,
   output: CallOutput,
 ): Required<Input<unknown>> {
   const counters = context.metrics.getCallCounters(method);
   counters.startedCount += 1;
   const input = method.open(context, output);
   if (isOpenEnded(method)) admission.openStream(output);
-  const stepRunner = method.isStream ? new StepRunner(runInTurn) : undefined;
+  const batchRunner = method.isStream ? new BatchRunner(scheduleTask) : undefined;
   let hasRequest = false;
   let permit: Permit | undefined;
   const deliver = (request: unknown): void => {
@@ -87,7 +87,7 @@ export function openCall(
   };
   return {
     receive(request) {
-      if (stepRunner !== undefined) return stepRunner.run(() => deliver(request));
+      if (batchRunner !== undefined) return batchRunner.run(() => deliver(request));
       // A unary call has only one request, so further ones are ignored.
       if (hasRequest) return;
       hasRequest = true;
@@ -96,7 +96,7 @@ export function openCall(
       admission.requests.acquire(permit);
     },
     end() {
-      if (stepRunner !== undefined) stepRunner.run(() => (output.isEnded ? undefined : input.end?.()));
+      if (batchRunner !== undefined) batchRunner.run(() => (output.isEnded ? undefined : input.end?.()));
       else if (hasRequest) input.end?.();
       else output.fail(NO_REQUEST);
     },

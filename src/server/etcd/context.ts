@@ -44,17 +44,20 @@ export interface Output<Res> extends Caller {
   readonly isEnded: boolean;
   send(message: DeepPartial<Res>): void;
   /**
-   * Adds the size of a part to the total length of the response. Only transports that prefix a message with its length have this
-   * method. On such a transport, all parts must be measured before any is sent.
+   * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a message with
+   * its length. All parts must then be measured before any is sent.
    */
   measurePart?(part: DeepPartial<Res>): void;
-  /** Sends a part of a unary call's response, which {@link finish} completes. A list may continue in the following parts. */
+  /**
+   * Sends a part of a unary call's response, which {@link finish} completes. If consecutive parts have the same list field, the
+   * lists are concatenated.
+   */
   sendPart(part: DeepPartial<Res>): void;
   /** Ends the call successfully. */
   finish(): void;
 }
 
-/** Receives the requests of a call, the end of those requests, and the end of the call. */
+/** Receives the requests of a call. `end` means that the client will send no more requests, and `close` that the call is over. */
 export interface Input<Req> {
   /** @throws EtcdError if the request is rejected */
   receive(request: Req): void;
@@ -72,13 +75,16 @@ export interface Method<Req, Res> {
    * Set if the response may wait indefinitely for other clients, as a request for a lock does. Other requests must not queue
    * behind such a call.
    */
-  readonly mayWait?: true;
+  readonly mayBlockIndefinitely?: true;
   open(context: Context, output: Output<Res>): Input<Req>;
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
-export function isOpenEnded({ isStream, mayWait }: Pick<Method<unknown, unknown>, 'isStream' | 'mayWait'>): boolean {
-  return isStream || mayWait === true;
+export function isOpenEnded({
+  isStream,
+  mayBlockIndefinitely,
+}: Pick<Method<unknown, unknown>, 'isStream' | 'mayBlockIndefinitely'>): boolean {
+  return isStream || mayBlockIndefinitely === true;
 }
 
 /** Defines a method with one request and one response. */
@@ -112,7 +118,7 @@ export class Context {
   readonly metrics: ServerMetrics;
   readonly service: NodeService;
   readonly forward: boolean;
-  /** The `Host` or `:authority` header of the last request. Behind a mapped port it differs from the address of the socket. */
+  /** The `Host` or `:authority` header of the last request. Behind port forwarding, it differs from the address of the socket. */
   authority: string | undefined;
   readonly #clusterId: bigint;
   /** The local address that the client connected to, and the URL scheme. */
@@ -183,14 +189,14 @@ export class Context {
     else caller.admission.submit(this.service, createWriteRequest(operation), options, onReply, operation);
   }
 
-  /** Runs a linearizable read or, with `isLocal`, a serializable read from this node's state. */
+  /** Runs a linearizable read or, with `isSerializable`, a read from this node's local state. */
   read<Q extends Query>(
     query: Q,
-    isLocal: boolean,
+    isSerializable: boolean,
     caller: Caller,
     onResult: (result: OfKind<QueryResult, Q['kind']>) => void,
   ): void {
-    const request: Request = isLocal ? { kind: 'query', query, serializable: true } : { kind: 'query', query };
+    const request: Request = isSerializable ? { kind: 'query', query, serializable: true } : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'read')
         this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, onResult);

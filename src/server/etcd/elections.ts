@@ -1,4 +1,7 @@
-/** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
+/**
+ * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with keys and
+ * leases themselves.
+ */
 import {
   REGULAR_LEASE_ID_MIN,
   createDelete,
@@ -19,7 +22,7 @@ const NO_LEADER_KEY = new EtcdError('unknown', '"leader" field must be provided'
 const NOT_LEADER = new EtcdError('unknown', 'election: not leader');
 const NO_ELECTED_LEADER = new EtcdError('unknown', 'election: no leader');
 
-/** Defines a method that responds when its client reaches the front of a queue. */
+/** Defines a method that waits in the queue of a lock or an election, and responds when its client is first in that queue. */
 function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], Res>(
   request: Codec<Req>,
   response: Codec<Res>,
@@ -29,7 +32,7 @@ function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], R
     request,
     response,
     isStream: false,
-    mayWait: true,
+    mayBlockIndefinitely: true,
     open: (context, output) =>
       new QueueWaiter(context, output, (entry, revision) => respond(output, buildResponse(context, entry, revision))),
   };
@@ -51,8 +54,8 @@ export const Lock = {
 /** Implements the service `v3electionpb.Election`. */
 export const Election = {
   Campaign: defineQueuedMethod(m.CampaignRequest, m.CampaignResponse, (context, entry) => {
-    const { name, key, lease, createRevision: rev, enteredRevision } = entry;
-    return { header: context.createHeader(enteredRevision), leader: { name, key, rev, lease } };
+    const { name, key, lease, createRevision: rev, enqueueRevision } = entry;
+    return { header: context.createHeader(enqueueRevision), leader: { name, key, rev, lease } };
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);

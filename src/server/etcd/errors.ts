@@ -16,13 +16,15 @@ export const CALL_OUTCOMES: readonly CallOutcome[] = [
 
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
-/** The node has lost contact with its cluster. Clients fail over to another node, which they would not do after "no leader". */
+/**
+ * The node has lost contact with its cluster. This error makes clients fail over to another node, whereas "no leader" does not.
+ */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
 /** The request has certainly had no effect, so the client may retry it. */
 export const TOO_MANY_REQUESTS: EtcdError = new EtcdError('resourceExhausted', 'etcdserver: too many requests');
 
 /** Replaces {@link TOO_MANY_REQUESTS} when all clients together have reached the memory limit. */
-export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
+export const MEMORY_BUDGET_FULL: EtcdError = new EtcdError(
   'resourceExhausted',
   'etcdserver: too many requests of all clients',
   503,
@@ -38,7 +40,7 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
   'etcdserver: authentication is not enabled',
 );
 /** The store's reply does not match the request. */
-export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
+export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected reply from the store');
 
 /**
  * Converts an error to the one that etcd's lock and election services would return. In etcd, those services are themselves
@@ -56,7 +58,10 @@ export function toLockServiceError(error: EtcdError): EtcdError {
  */
 const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
 
-/** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */
+/**
+ * Converts a node's error to etcd's. Clients retry a read that fails with `unavailable`. They do not retry a write, because it
+ * may have taken effect.
+ */
 export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':

@@ -1,4 +1,4 @@
-/** Implements etcd's membership service, with the same changes that `oxide-kv member` makes. */
+/** Implements etcd's membership service. It makes the same membership changes as the command `oxide-kv member`. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { tryParseAddress, formatAddress } from '../../net/address.ts';
 import {
@@ -95,8 +95,8 @@ function listMembers(context: Context, caller: Caller, onMembers: (members: read
 }
 
 function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
-  // All nodes of the test server share the server's address. The exception is a member that a client has added with a peer URL,
-  // for which the test server runs no node.
+  // The nodes of the test server have no peer address, and all of them use the server's client URLs. A member that was added
+  // through MemberAdd does have a peer address, but the test server runs no node for it.
   const testControls = address === '' ? context.service.testControls : undefined;
   const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.

@@ -18,7 +18,7 @@ const UNREAD_BYTES_MAX = 1_048_576;
 
 /** The leader of an election is the candidate whose key was created first. */
 export function createLeaderQuery(name: string): RangeQuery {
-  // Without an explicit order, a query sorts only the first keys of its range, as in etcd.
+  // The sort order must be explicit. Without it, as in etcd, the query would apply the limit before sorting.
   return {
     ...createRangeQuery(createPrefixRange(`${name}/`)),
     sortTarget: 'createRevision',
@@ -85,12 +85,17 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   }
 
   /** Watches for changes after a revision. `leaderKey` is undefined while there is no leader. */
-  #watchLeader(name: string, leaderKey: string | undefined, after: number): void {
+  #watchLeader(name: string, leaderKey: string | undefined, afterRevision: number): void {
     const { service, forward } = this.#context;
     const range = leaderKey === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leaderKey);
-    const watch = this.#output.admission.watch(service, { range, prevKv: false, after }, { forward }, (event) => {
-      if (!this.#output.isEnded) this.#onEvent(name, leaderKey, event);
-    });
+    const watch = this.#output.admission.watch(
+      service,
+      { range, prevKv: false, after: afterRevision },
+      { forward },
+      (event) => {
+        if (!this.#output.isEnded) this.#onEvent(name, leaderKey, event);
+      },
+    );
     if (this.#output.isEnded) watch.cancel();
     else this.#watch = watch;
   }

@@ -1,7 +1,7 @@
 /**
- * The queue behind locks and elections. Each client in the queue has the key `NAME/LEASE`, and the client whose key was created
- * first holds the lock or leads. Clients that implement locks themselves, as `etcdctl` does, create the same keys and wait in the
- * same queue.
+ * The queue that implements locks and elections. Each client in the queue has the key `NAME/LEASE`. The client whose key was
+ * created first holds the lock or is the leader of the election. Clients that implement locks themselves, as `etcdctl` does,
+ * create the same keys and wait in the same queue.
  */
 import {
   REGULAR_LEASE_ID_MIN,
@@ -24,7 +24,7 @@ import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
  */
 const DEFAULT_TTL_SECONDS = 60;
 const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
-/** The caller for the cleanup after a canceled call, whose errors are ignored. */
+/** The `Caller` of the write that deletes the key of a canceled call. It ignores errors. */
 const CLEANUP_CALLER: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
 
 /** Wraps the caller of a lock or election call, so that its errors pass through {@link toLockServiceError}. */
@@ -47,7 +47,7 @@ export interface QueueEntry {
   readonly lease: bigint;
   readonly createRevision: number;
   /** The revision of the write with which this call entered the queue. */
-  readonly enteredRevision: number;
+  readonly enqueueRevision: number;
 }
 
 /**
@@ -58,20 +58,20 @@ export class QueueWaiter implements Input<JoinRequest> {
   readonly #context: Context;
   readonly #output: Output<never>;
   readonly #caller: Caller;
-  readonly #onFront: (entry: QueueEntry, revision: number) => void;
-  /** The queue entry that this call must delete if its client gives up. */
+  readonly #onReachedFront: (entry: QueueEntry, revision: number) => void;
+  /** The queue entry that must be deleted if the client cancels this call. */
   #entry: QueueEntry | undefined;
   #endWait: () => void = () => undefined;
 
   /**
-   * @param onFront called when the key reaches the front of the queue, with the revision of that moment. The key stays there
-   * until it is deleted or its lease expires.
+   * @param onReachedFront called with the current revision when the key reaches the front of the queue. The key stays there until
+   * it is deleted or its lease expires.
    */
-  constructor(context: Context, output: Output<never>, onFront: (entry: QueueEntry, revision: number) => void) {
+  constructor(context: Context, output: Output<never>, onReachedFront: (entry: QueueEntry, revision: number) => void) {
     this.#context = context;
     this.#output = output;
     this.#caller = wrapLockCaller(output);
-    this.#onFront = onFront;
+    this.#onReachedFront = onReachedFront;
   }
 
   receive({ name, lease, value = '' }: JoinRequest): void {
@@ -90,7 +90,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     if (entry === undefined) return;
     // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the key is
     // deleted only if it is unchanged.
-    const ownershipCompare = createModRevisionCompare(entry.key, entry.enteredRevision);
+    const ownershipCompare = createModRevisionCompare(entry.key, entry.enqueueRevision);
     this.#context.write(createTxn([ownershipCompare], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
@@ -107,7 +107,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
       const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.keyValues[0] : undefined;
       const createRevision = keyValue?.createRevision ?? revision;
-      const entry = { name, key, lease, createRevision, enteredRevision: revision };
+      const entry = { name, key, lease, createRevision, enqueueRevision: revision };
       // Only a key that this call has created is deleted on cancellation. A key that already existed may hold the lock from an
       // earlier call.
       if (createRevision === revision) this.#entry = entry;
@@ -138,7 +138,7 @@ export class QueueWaiter implements Input<JoinRequest> {
         this.#entry = undefined;
         return this.#output.fail(SESSION_EXPIRED);
       }
-      if (predecessor === undefined) return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
+      if (predecessor === undefined) return this.#finish(entry, hasWaited ? revision : entry.enqueueRevision);
       this.#entry = entry;
       this.#waitForDeletion([entry.key, predecessor.key], revision, () => this.#checkPredecessor(entry, true));
     });
@@ -147,7 +147,7 @@ export class QueueWaiter implements Input<JoinRequest> {
   /** Completes the call and leaves its key in the store. */
   #finish(entry: QueueEntry, revision: number): void {
     this.#entry = undefined;
-    this.#onFront(entry, revision);
+    this.#onReachedFront(entry, revision);
   }
 
   /** Calls `onDeleted` once one of the keys is deleted in a revision later than `after`. */

@@ -1,7 +1,7 @@
 /**
- * Reads ranges of any length. One result of the store must fit into one frame between nodes, so a longer list is read in pages at
- * one revision. The next page is read when the client has consumed the previous one, so any list needs only the memory of one
- * page.
+ * Reads ranges of any length. A query result must fit into one frame between nodes, so a larger range is read in pages, all at
+ * the same revision. The next page is read only after the client has consumed the previous one, so only one page is in memory at
+ * a time.
  */
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';

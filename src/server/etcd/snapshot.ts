@@ -1,6 +1,6 @@
 /**
  * Implements etcd's `Snapshot` method, which sends the state of this node as a file for `snapshot restore`, followed by the
- * file's SHA-256. The node pauses while the client leaves too many parts unread, so a slow client costs little memory.
+ * file's SHA-256. Sending pauses while the client has too much unread data, so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
 import { NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
@@ -13,7 +13,7 @@ import type { Caller, Context, Input, Output } from './context.ts';
 import { toEtcdError } from './errors.ts';
 
 /** How long the call waits for a linearizable read, which ensures that the snapshot includes all acknowledged writes. */
-const LEADER_TIMEOUT_MS = 1000;
+const LINEARIZABLE_READ_TIMEOUT_MS = 1000;
 /** Once this many bytes are unread, the next part waits for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
 /** How long a client may leave parts unread. The node must retain old versions during that time. */
@@ -21,7 +21,7 @@ const STALL_TIMEOUT_MS = 300_000;
 
 const STALLED = new EtcdError(
   'deadlineExceeded',
-  'etcdserver: the client has read nothing of the snapshot for five minutes',
+  'etcdserver: the client has not read any snapshot data for five minutes',
 );
 const UNSUPPORTED_IN_DEMO = new EtcdError('unimplemented', 'the demo cannot stream a snapshot: use "oxide-kv export"');
 
@@ -46,7 +46,7 @@ export class SnapshotStream implements Input<unknown> {
     if (this.#hasRequest) return;
     this.#hasRequest = true;
     // Without a leader, the client gets this node's local state, as it would from etcd.
-    const caller: Caller = { timeoutMs: LEADER_TIMEOUT_MS, fail: () => this.#begin() };
+    const caller: Caller = { timeoutMs: LINEARIZABLE_READ_TIMEOUT_MS, fail: () => this.#begin() };
     this.#context.read(NEWEST_REVISION_QUERY, false, caller, () => this.#begin());
   }
 
@@ -63,7 +63,7 @@ export class SnapshotStream implements Input<unknown> {
     else this.#scheduleNextPart(this.#backup);
   }
 
-  /** @param pauseMs the pause that lets other work use the thread; callers pass the time that the last `backup.next()` took */
+  /** @param pauseMs how long to leave the thread to other work. Callers pass the duration of the last `backup.next()`. */
   #scheduleNextPart(backup: Backup, pauseMs = 0): void {
     clearTimeout(this.#timer);
     if (!this.#output.isEnded) this.#timer = setTimeout(() => this.#readNextPart(backup), pauseMs);
@@ -71,10 +71,10 @@ export class SnapshotStream implements Input<unknown> {
 
   #readNextPart(backup: Backup): void {
     const startMs = performance.now();
-    const step = backup.next();
+    const part = backup.next();
     const elapsedMs = performance.now() - startMs;
-    if (step === undefined) return this.#scheduleNextPart(backup, elapsedMs);
-    if (step.kind === 'error') return this.#output.fail(toEtcdError(step));
+    if (part === undefined) return this.#scheduleNextPart(backup, elapsedMs);
+    if (part.kind === 'error') return this.#output.fail(toEtcdError(part));
     // A part cannot be read again, so the call keeps this part while it waits for memory. That is affordable because a node runs
     // only a few backups at once.
     this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_TIMEOUT_MS).unref();
@@ -82,8 +82,8 @@ export class SnapshotStream implements Input<unknown> {
     const permit: Permit = new Permit(() => {
       admission.reserve(permit.bytes, permit);
       admission.release(permit);
-      this.#send(backup, step, elapsedMs);
-    }, step.bytes.length);
+      this.#send(backup, part, elapsedMs);
+    }, part.bytes.length);
     this.#permit = permit;
     admission.acquire(permit);
   }

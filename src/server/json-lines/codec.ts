@@ -18,7 +18,7 @@
  *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
  *   {"Unlock":{"name":"a","token":7}}                      the same replies as for Lock
  *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
- *                                                          "previous":true adds "previous":"0"|null, the value before
+ *                                                          "previous":true adds "previous":"0"|null, the previous value
  *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
  *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
  *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
@@ -162,10 +162,10 @@ const DECISIONS: Readonly<Record<string, Validator<'committed' | 'aborted'>>> = 
   Abort: () => 'aborted',
 };
 
-type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | ParsedWatch>>>;
+type OperationValidators = Readonly<Record<string, Validator<Request | ParsedRequest | ParsedWatch>>>;
 
 /** Builds the validators that convert the body of each operation to a request. `decodeData` decodes keys and values. */
-function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: boolean): Operations {
+function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: boolean): OperationValidators {
   const key = limitSize(decodeData, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(decodeData, ({ length }) => length, 'requestBytesMax');
   // The error message calls this limit `scanRowsMax`, although its name in `LIMITS` is `scanKeysMax`.
@@ -220,7 +220,7 @@ function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: 
   };
 }
 
-function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<Uint8Array>): Operations {
+function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<Uint8Array>): OperationValidators {
   const writes: Readonly<Record<string, Validator<Put | DeleteRange>>> = {
     Put: mapValidator(expectFields({ key, value }), toPut),
     Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
@@ -242,7 +242,7 @@ function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<U
   };
 }
 
-function createLockValidators(key: Validator<Uint8Array>): Operations {
+function createLockValidators(key: Validator<Uint8Array>): OperationValidators {
   return {
     Lock: mapValidator(
       expectFields({
@@ -261,7 +261,7 @@ function createLockValidators(key: Validator<Uint8Array>): Operations {
   };
 }
 
-/** Builds a validator for an externally tagged value, such as `{"Put":{…}}`. */
+/** Builds a validator for an object whose only key names its kind, such as `{"Put":{…}}`. */
 function createTaggedValidator<T>(kinds: Readonly<Record<string, Validator<T>>>): Validator<T> {
   return (input, name) => {
     const { operation, body } = splitTag(input);
@@ -324,7 +324,7 @@ const addNodeValidator: Validator<Request> = mapValidator(
 );
 
 /** The session and cluster operations. They carry no keys or values, and never wait for other requests. */
-const CLUSTER_OPERATIONS: Operations = {
+const CLUSTER_OPERATIONS: OperationValidators = {
   OpenSession: mapValidator(expectFields({}), () => OPEN_SESSION),
   Status: mapValidator(expectFields({}), () => ({ kind: 'status' })),
   Ready: mapValidator(expectFields({}), () => ({ kind: 'ready' })),
@@ -363,7 +363,7 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const validator = lookUp(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
   if (validator === undefined)
     return reject(
-      `unknown operation ${describeValue(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
+      `unknown operation ${describeValue(operation)}, expected one of ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
   try {
     const decoded = validator(body, operation);
@@ -381,13 +381,13 @@ function lookUp<T>(table: Readonly<Record<string, T>>, name: string): T | undefi
   return Object.hasOwn(table, name) ? table[name] : undefined;
 }
 
-/** Splits off the external tag of `{"Get":{…}}`, or of `"Status"` for an operation without fields. */
+/** Splits `{"Get":{…}}` into the name of the operation and its body. A plain string such as `"Status"` has an empty body. */
 function splitTag(value: unknown): { readonly operation: string; readonly body: unknown } {
   if (typeof value === 'string') return { operation: value, body: {} };
-  if (!isObject(value)) return reject('an object with one operation expected');
+  if (!isObject(value)) return reject('expected an object with one operation');
   const [first, ...others] = Object.entries(value);
   if (first === undefined || others.length > 0)
-    return reject(`one operation expected, found ${Object.keys(value).length}`);
+    return reject(`expected one operation, found ${Object.keys(value).length}`);
   return { operation: first[0], body: first[1] };
 }
 

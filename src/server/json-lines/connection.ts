@@ -39,8 +39,11 @@ interface ReplySlot {
 }
 
 /**
- * In state `open`, the connection reads requests. The state becomes `ended` when the client half-closes or the server shuts down;
- * pending replies are still sent. Further input is ignored after a malformed line (`rejected`) and during a watch (`watching`).
+ * The state of the connection's input:
+ * - `open`: requests are read.
+ * - `ended`: the client has half-closed, or the server is shutting down. Pending replies are still sent.
+ * - `rejected`: a line was malformed, so further input is ignored.
+ * - `watching`: a watch has taken over the connection, so further input is ignored.
  */
 type InputState = 'open' | 'ended' | 'rejected' | 'watching';
 
@@ -97,7 +100,7 @@ export class JsonConnection implements Connection {
     const owner = {
       unsentBytes: () => this.#unsentBytes,
       destroy: () => this.destroy(),
-      encodedBytesPerByte: ESCAPE_EXPANSION,
+      encodingExpansionFactor: ESCAPE_EXPANSION,
     };
     this.#admission = new ConnectionAdmission(host.limits, owner, host.budget);
     this.#lines = new LineSplitter(host.limits.lineBytesMax);
@@ -118,7 +121,9 @@ export class JsonConnection implements Connection {
     });
   }
 
-  /** Sends `reply` without a request and closes the connection. The server calls this when it has too many clients. */
+  /**
+   * Sends `reply` without waiting for a request, and closes the connection. The server calls this when it has too many clients.
+   */
   reject(reply: Reply): void {
     this.#inputState = 'rejected';
     this.#respond(reply);
@@ -161,16 +166,16 @@ export class JsonConnection implements Connection {
 
   /**
    * Returns the current time on a clock that stops while the input waits for other connections to be served (see
-   * `FairSocket.readInputClock`). A rejected connection has a plain socket, whose input never waits.
+   * `FairSocket.getDeadlineClockMs`). A rejected connection has a plain socket, whose input never waits.
    */
   #readInputClock(): number {
     const nowMs = this.#host.nowMs();
-    return this.#socket instanceof FairSocket ? this.#socket.readInputClock(nowMs) : nowMs;
+    return this.#socket instanceof FairSocket ? this.#socket.getDeadlineClockMs(nowMs) : nowMs;
   }
 
   #onData(chunk: Buffer): void {
     this.#lastActivityMs = this.#host.nowMs();
-    if (this.#inputState !== 'open') return; // Discard it: unread bytes would turn the close into a reset.
+    if (this.#inputState !== 'open') return; // Discard it: closing with unread bytes sends a TCP reset.
     this.#lines.push(chunk);
     this.#processLines();
   }
@@ -195,7 +200,7 @@ export class JsonConnection implements Connection {
       this.#reserveLineBytes(0);
     }
     if (this.#inputState === 'open' && !this.#canAcceptRequest()) {
-      this.#lineStartMs = undefined; // The client is not late while the server does not read.
+      this.#lineStartMs = undefined; // The line cannot time out while the socket is paused.
       this.#socket.pause();
       this.#awaitAdmission();
     } else {
@@ -271,13 +276,12 @@ export class JsonConnection implements Connection {
     let sentPosition: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
     let permit: Permit | undefined;
     const onEvent = (event: WatchEvent): void => {
-      // The server is closing. The first reply of the watch is still sent, because it has a slot already, but later events are
-      // dropped.
+      // The server is shutting down. The watch's first reply already has a slot and is still sent, but later events are dropped.
       if (slot === undefined && this.#inputState !== 'watching') return;
       const bytes = event.kind === 'changes' ? measureChanges(event.changes) : 0;
       const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
       if (permit !== undefined) admission.release(permit);
-      // The node does not queue changes for a watch, so it reads dropped changes again from the store.
+      // If the changes were dropped for lack of memory, the watch reads them again from the store once the permit is granted.
       permit = isDropped
         ? new Permit(() => queueMicrotask(() => this.#watch?.requestMore(sentPosition)), bytes)
         : undefined;

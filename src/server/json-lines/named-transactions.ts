@@ -1,7 +1,7 @@
 /**
- * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and records it for a day under the key
- * `\0tx\0NAME`. So a retry with the same name gets the same response and changes nothing, and a transaction that was aborted
- * first can never commit.
+ * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and stores the decision (committed or
+ * aborted) for a day under the key `\0tx\0NAME`. A retry with the same name therefore gets the same response and changes nothing.
+ * A name that `DecideTx` has aborted cannot be committed later.
  */
 import { toLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';

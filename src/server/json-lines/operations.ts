@@ -18,7 +18,7 @@ import {
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
-import { encodeMismatch, encodePage, encodeReply, encodeValue } from './replies.ts';
+import { encodeCasFailure, encodePage, encodeReply, encodeValue } from './replies.ts';
 
 export interface ParsedRequest {
   readonly request: Request;
@@ -60,7 +60,7 @@ export function createParsedWrite(
 function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
   if (result.kind === 'rejected') return encodeError(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.keyValues[0]?.value, isBase64);
-  if (result.kind === 'put' && result.isUnmet === true) return encodeMismatch(result.previous?.value, isBase64);
+  if (result.kind === 'put' && result.isUnmet === true) return encodeCasFailure(result.previous?.value, isBase64);
   const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
   if (result.kind === 'deleteRange') return `${okPrefix},"existed":${result.deleted > 0}}`;
   if (result.kind !== 'txn') return `${okPrefix}}`;
@@ -69,7 +69,9 @@ function encodeResult(result: OperationResult | TxnStepResult, index: number, is
 }
 
 /**
- * Builds a request whose transaction acquires, renews or releases a lock. `token` is the holder's token, or undefined to acquire.
+ * Builds a request whose transaction acquires, renews or releases a lock.
+ *
+ * @param token the holder's fencing token, or undefined if the request acquires the lock
  */
 export function createLockRequest(
   txn: Txn,

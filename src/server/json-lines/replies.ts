@@ -52,7 +52,7 @@ export function encodePage(page: PageResult, isBase64: boolean): string {
 }
 
 /** Encodes the error of a failed compare-and-set. `actual` is the key's value, or undefined if the key is absent. */
-export function encodeMismatch(actual: Uint8Array | undefined, isBase64: boolean): string {
+export function encodeCasFailure(actual: Uint8Array | undefined, isBase64: boolean): string {
   const error = { status: 'error', code: 'compare_failed' };
   if (actual === undefined) {
     return JSON.stringify({ ...error, message: 'Cannot compare and set: the key is absent', actual: null });

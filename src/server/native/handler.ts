@@ -1,7 +1,7 @@
 /**
- * The node's end of the native protocol for one client, over any transport. The handler passes the client's requests and watches
- * to the node, and collects the replies and events. These four kinds of message are called items. client/multiplexer.ts is the
- * other end.
+ * The server side of the native protocol for one client, over any transport. The handler passes the client's requests and watches
+ * to the node, and collects the node's replies and watch events. An "item" is any one of these messages. The client side is in
+ * client/multiplexer.ts.
  */
 import type { Change, HistoryPosition } from '../../kv/operation.ts';
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
@@ -14,7 +14,7 @@ import {
   type WatchRequest,
 } from '../../net/protocol.ts';
 import { type AdmissionController, Permit } from '../admission.ts';
-import { measureChanges, selectBatch } from '../response-bytes.ts';
+import { measureChanges, selectWatchesToResume } from '../response-bytes.ts';
 
 interface OpenWatch {
   readonly id: number;
@@ -120,7 +120,10 @@ export class NativeHandler {
     return isReserved;
   }
 
-  /** Called when a watch has received its next event or has ended. Releases the permit once no resumed watch is left waiting. */
+  /**
+   * Called when a watch has received its next event or has ended. Releases the permit once this has happened for all resumed
+   * watches.
+   */
   #finishResume(watch: OpenWatch): void {
     if (this.#resumedWatches.delete(watch) && this.#resumedWatches.size === 0) this.#releasePermit();
   }
@@ -141,7 +144,7 @@ export class NativeHandler {
   /** Resumes a batch of paused watches if the client has caught up. Call it again after that batch has delivered its events. */
   resume(): void {
     if (this.#pausedWatches.size === 0 || this.#permit !== undefined || this.#options.isOutputFull?.() === true) return;
-    const { watches, bytes } = selectBatch(this.#pausedWatches);
+    const { watches, bytes } = selectWatchesToResume(this.#pausedWatches);
     this.#permit = new Permit(() => {
       for (const watch of watches.filter((each) => this.#pausedWatches.delete(each))) {
         this.#resumedWatches.add(watch);

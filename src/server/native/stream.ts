@@ -23,13 +23,13 @@ import { type ErrorReply, type NodeService, createErrorReply } from '../../net/p
 import { ReadDeadline } from '../read-deadline.ts';
 import { NativeHandler } from './handler.ts';
 import { MEMORY_EXHAUSTED, isProbeRequest } from '../connection.ts';
-import type { Client } from '../etcd/call.ts';
+import type { ClientState } from '../etcd/call.ts';
 import { Permit } from '../admission.ts';
 import { toStatusDocument } from '../json-lines/replies.ts';
 
 /** Once this many bytes of responses are unread, watches are paused until the client catches up. */
 const UNREAD_BYTES_MAX = 1_048_576;
-/** How many items are processed before other connections get their turn. One message can hold many thousands. */
+/** How many items are processed before the call yields to other connections. One message can hold thousands of items. */
 const ITEMS_PER_STEP = 64;
 const RESPONSE_HEADERS = encodeFields([
   { name: ':status', value: '200' },
@@ -42,7 +42,7 @@ const STOPPING = createErrorReply('unavailable', 'The node is stopping');
 
 export class NativeCall implements StreamListener {
   readonly #stream: Http2Stream;
-  readonly #client: Client;
+  readonly #client: ClientState;
   readonly #handler: NativeHandler;
   readonly #readDeadline: ReadDeadline;
   readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#onMessage(message));
@@ -50,9 +50,11 @@ export class NativeCall implements StreamListener {
   #items: readonly ClientItem[] = [];
   #nextItemIndex = 0;
   /**
-   * The queued messages. `heldBytes` is the memory reserved for a message, which must be passed to `ConnectionAdmission.release`.
+   * The queued messages. When a message leaves the queue, its `reservedBytes` must be passed to `ConnectionAdmission.release`.
    */
-  readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(Infinity);
+  readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly reservedBytes: number }> = new Deque(
+    Infinity,
+  );
   /** The number of requests whose responses have not been written to the stream yet. */
   #inFlightCount = 0;
   /** An upper bound on how many of the stream's unsent bytes belong to watch events. */
@@ -75,7 +77,7 @@ export class NativeCall implements StreamListener {
   constructor(
     stream: Http2Stream,
     getHeader: (name: string) => string | undefined,
-    client: Client,
+    client: ClientState,
     isDuplicate: boolean,
   ) {
     const { service, forward } = client.context;
@@ -148,23 +150,23 @@ export class NativeCall implements StreamListener {
     this.#client.admission.closeStream(this);
     this.#releasePermit();
     for (let next = this.#waitingMessages.shift(); next !== undefined; next = this.#waitingMessages.shift())
-      this.#client.admission.release(next.heldBytes);
+      this.#client.admission.release(next.reservedBytes);
     this.#handler.close();
   }
 
   /** @param message a view of the receive buffer */
   #onMessage(message: Uint8Array): void {
     if (this.#state === 'closed') return;
-    // Log entries are views of the message, and would retain the whole receive buffer without this copy.
+    // Log entries will reference the bytes of the message. Without this copy, they would retain the whole receive buffer.
     const copy = new Uint8Array(message);
     if (!this.#hasUnprocessedItems) {
       this.#items = decodeClientItems(copy);
       this.#nextItemIndex = 0;
       return this.#processItems();
     }
-    const heldBytes = this.#client.admission.reserve(copy.length);
-    if (heldBytes === undefined) return this.#fail(MEMORY_EXHAUSTED.message);
-    this.#waitingMessages.push({ message: copy, heldBytes });
+    const reservedBytes = this.#client.admission.reserve(copy.length);
+    if (reservedBytes === undefined) return this.#fail(MEMORY_EXHAUSTED.message);
+    this.#waitingMessages.push({ message: copy, reservedBytes });
   }
 
   /** Processes the client's items while the limits allow. */
@@ -175,12 +177,12 @@ export class NativeCall implements StreamListener {
         this.#nextItemIndex += 1;
         this.#handleItem(item);
         this.#stepItemsLeft -= 1;
-        if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.runInTurn(() => this.#beginStep()));
+        if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.scheduleTask(() => this.#beginStep()));
         continue;
       }
       const next = this.#waitingMessages.shift();
       if (next === undefined) return this.#stream.resume();
-      this.#client.admission.release(next.heldBytes);
+      this.#client.admission.release(next.reservedBytes);
       this.#items = decodeClientItems(next.message);
       this.#nextItemIndex = 0;
     }

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
-import { type CallOutput, type Client, openCall } from '../../../src/server/etcd/call.ts';
+import { type CallOutput, type ClientState, openCall } from '../../../src/server/etcd/call.ts';
 import { Context, isOpenEnded } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
@@ -81,13 +81,13 @@ class RecordingOutput implements CallOutput {
   }
 }
 
-function createClient(): Client {
+function createClient(): ClientState {
   const context = new Context(new StoreService(), true);
   return {
     context,
     admission: new ConnectionAdmission(SERVER_LIMITS, FAST_READER),
     nowMs: () => 0,
-    runInTurn: (task) => task(),
+    scheduleTask: (task) => task(),
   };
 }
 
