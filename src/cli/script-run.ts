@@ -1,6 +1,6 @@
 /** Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events. */
 import { createReadStream } from 'node:fs';
-import type { ShownCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { getErrorMessage } from '../lib/errors.ts';
@@ -49,7 +49,7 @@ export async function readSource<T>(
 /** Runs a script. @throws CommandError if a line fails, or if `stopped` resolves first */
 export async function playScript(options: {
   readonly script: readonly ScriptLine[];
-  readonly cluster: Promise<ShownCluster>;
+  readonly cluster: Promise<InteractiveCluster>;
   readonly stopped: Promise<void>;
   readonly isJson: boolean;
   readonly context: Context;

@@ -4,7 +4,7 @@
  */
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
-import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';
+import type { TestServer, TestServerOptions } from '../sim/script/test-server.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, awaitStart } from './failure.ts';
@@ -38,16 +38,16 @@ export function expandAddress<T extends Address>(address: T): readonly T[] {
 
 /** Runs the test server until a signal arrives, and returns the exit code. Calls `onReady` once the server accepts clients. */
 export async function runTestServer(
-  options: TestStoreOptions,
+  options: TestServerOptions,
   context: Context,
-  onReady: (store: TestStore) => void,
+  onReady: (store: TestServer) => void,
 ): Promise<number> {
   const signal = context.watchSignals();
-  let store: TestStore | undefined;
+  let store: TestServer | undefined;
   try {
     // The server is imported on demand, so that the help and usage errors appear quickly.
     const serverModule = await import('../sim/script/test-server.ts');
-    store = await awaitStart(serverModule.TestStore.start(options));
+    store = await awaitStart(serverModule.TestServer.start(options));
     onReady(store);
     await signal.stopped;
     return EXIT.ok;

@@ -30,7 +30,7 @@ export class SnapshotObserver {
   onAck: (offset: number) => void = () => undefined;
 
   constructor(network: NodeNetwork) {
-    network.messages.watch((message) => this.#recordMessage(network, message));
+    network.messages.addListener((message) => this.#recordMessage(network, message));
     network.afterTurn = (host) => {
       for (const { kind, text } of host.takeEvents()) this.events.push(`n${host.id} ${kind}: ${text}`);
     };

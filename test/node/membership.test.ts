@@ -485,7 +485,7 @@ describe('hellos', () => {
 /** Counts the votes that a node requests during `run`. */
 function countVoteRequests(cluster: NodeNetwork, id: number, run: () => void): number {
   let count = 0;
-  cluster.messages.watch(({ from, envelope }) => {
+  cluster.messages.addListener(({ from, envelope }) => {
     if (from === id && envelope.kind === 'raft' && envelope.message.kind === 'vote') count += 1;
   });
   run();
@@ -495,7 +495,7 @@ function countVoteRequests(cluster: NodeNetwork, id: number, run: () => void): n
 /** Counts the hellos that are sent during `run`. */
 function countHellos(cluster: NodeNetwork, run: () => void): number {
   let count = 0;
-  cluster.messages.watch(({ envelope }) => {
+  cluster.messages.addListener(({ envelope }) => {
     if (envelope.kind === 'hello') count += 1;
   });
   run();

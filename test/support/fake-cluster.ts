@@ -17,7 +17,7 @@ import type {
   NodeView,
   LinkFaults,
 } from '../../src/cluster/view.ts';
-import type { ShownView } from '../../src/sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../src/sim/time-travel/view.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { STATUS } from '../server/fake-service.ts';
@@ -76,7 +76,7 @@ export class FakeCluster implements ClusterHandle {
   #nodes: FakeNode[];
   #links: LinkView[] = [];
   readonly #eventListeners = new Set<(event: ClusterEvent) => void>();
-  readonly #viewListeners = new Set<(view: ShownView) => void>();
+  readonly #viewListeners = new Set<(view: ClusterViewWithTime) => void>();
   readonly #events: ClusterEvent[] = [];
   #nowMs = 12_480;
   #leader = 3;
@@ -162,7 +162,7 @@ export class FakeCluster implements ClusterHandle {
     return this.#nodes.map((node) => this.#createNodeHandle(node));
   }
 
-  view(): ShownView {
+  view(): ClusterViewWithTime {
     const memberRoles = this.#nodes.map(({ memberRole }) => memberRole);
     const voterCount = memberRoles.filter((memberRole) => memberRole === 'voter' || memberRole === 'joining').length;
     return {
@@ -327,7 +327,7 @@ export class FakeCluster implements ClusterHandle {
     return () => void this.#eventListeners.delete(listener);
   }
 
-  onView(listener: (view: ShownView) => void): () => void {
+  onView(listener: (view: ClusterViewWithTime) => void): () => void {
     this.#viewListeners.add(listener);
     return () => void this.#viewListeners.delete(listener);
   }

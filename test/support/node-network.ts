@@ -14,7 +14,7 @@ import type { LogPosition } from '../../src/raft/messages.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
 import { ResponseChecker } from '../../src/sim/fuzz/responses.ts';
 import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
-import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
+import type { HostResult, SimNodeSettings } from '../../src/sim/engine/host.ts';
 import type { MessageControl } from '../../src/sim/engine/message-control.ts';
 import { FAULTLESS_LINK, type LinkQuality } from '../../src/sim/engine/network.ts';
 import { InvariantChecker } from '../../src/sim/fuzz/invariants.ts';
@@ -24,7 +24,7 @@ import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
 import type { SimNode } from '../../src/sim/engine/sim-node.ts';
 
 /** By default, all nodes are voters and use the in-memory storage engine. */
-export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'>> {
+export interface NodeNetworkOptions extends Partial<Omit<SimNodeSettings, 'id' | 'seed'>> {
   readonly nodes: number;
   readonly seed: number | string;
   readonly rules?: Rules;
@@ -48,7 +48,7 @@ const DEFAULT_QUALITY: LinkQuality = {
 };
 /** The number of nodes that can be added later. */
 const SPARE_NODES = 4;
-const DEFAULT_PLAN: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
+const DEFAULT_PLAN: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
   cluster: 'simulation',
   requestTimeoutMs: 2000,
   snapshotEntries: 100_000,
@@ -90,7 +90,7 @@ export class TestNode {
 
   /** All key-values of the running node as one string, for comparing stores. */
   get keyValueText(): string {
-    return this.#sim.keyValues;
+    return this.#sim.keyValueDump;
   }
 
   takeEvents(): readonly NodeEvent[] {
@@ -296,10 +296,10 @@ export class NodeNetwork {
 
   /**
    * Pauses a node until `untilMs`, and queues its input meanwhile. With `isInTurn`, the node stalls in the middle of a turn (see
-   * {@link Scheduler.stall}).
+   * {@link Scheduler.pauseMidTurn}).
    */
   freeze(id: NodeId, untilMs: number, isInTurn = false): void {
-    if (isInTurn) this.#scheduler.stall(id, untilMs - this.nowMs);
+    if (isInTurn) this.#scheduler.pauseMidTurn(id, untilMs - this.nowMs);
     else this.#scheduler.pause(id, untilMs - this.nowMs);
   }
 

@@ -12,7 +12,7 @@ import type { MemberChange } from '../../src/raft/membership.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
 import { type MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
-import { ExpectationFailure, type Groups } from '../../src/sim/engine/selectors.ts';
+import { ExpectationFailure, type PartitionGroups } from '../../src/sim/engine/selectors.ts';
 import { encodeCommand } from '../../src/sim/fuzz/core/model-log.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
@@ -130,7 +130,7 @@ export class RaftNetwork {
   }
 
   /** Cuts every link between different groups, in addition to earlier cuts. */
-  partition(groups: Groups): void {
+  partition(groups: PartitionGroups): void {
     const findGroup = (node: NodeId): number => groups.findIndex((group) => group.includes(node));
     this.messages.startDropping(({ from, to }) => findGroup(from) !== findGroup(to));
   }
@@ -359,7 +359,7 @@ function createPlan({
   const getTimeoutOffset = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {
     seed: 0,
-    name: String(seed),
+    seedPrefix: String(seed),
     nodeCount,
     voterCount,
     raft: { ...RAFT_CONFIG, ...config },
@@ -367,16 +367,16 @@ function createPlan({
     clockSpread: 0,
     snapshotEntries: Infinity,
     trailingEntries: 0,
-    turnMs: 0,
-    isOrdered: true,
+    inputBatchDelayMsMax: 0,
+    hasOrderedLinks: true,
     linkMinMs: 0,
     linkSpanMs: 0,
-    sync: { minMs: 0, spanMs: 0 },
-    transferMs: 0,
-    transferFailureChance: 0,
+    syncSpeed: { minMs: 0, spanMs: 0 },
+    snapshotTransferMsMax: 0,
+    snapshotTransferFailureChance: 0,
     clientCount: 0,
-    thinkMs: 0,
-    readShare: 0,
+    thinkTimeMs: 0,
+    readFraction: 0,
     payloadBytesMax: 0,
     newLeaderRequestChance: 0,
     staleLeaderChance: 0,

@@ -22,7 +22,7 @@ import type { NodeId } from '../../src/raft/entry.ts';
 import type { MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
 import {
   ExpectationFailure,
-  type Groups,
+  type PartitionGroups,
   type Selector,
   parseGroups,
   parseSelector,
@@ -43,7 +43,7 @@ interface Network<M> {
   readonly leader: { readonly id: NodeId } | undefined;
   readonly messages: MessageControl<M>;
   crash(node: NodeId, keptWrites?: number): void;
-  partition(groups: Groups): void;
+  partition(groups: PartitionGroups): void;
   heal(): void;
   run(untilMs: number): void;
   /** Returns false if `isDone` does not hold within `withinMs`. */

@@ -9,7 +9,7 @@ import {
   HistoryReader,
   type Operation,
 } from '../../sim/linearizability/history.ts';
-import { checkHistory, STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
+import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -31,7 +31,7 @@ export const command: CliCommand = {
     'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
   ],
   options: {
-    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
+    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
     '--json': 'Print one JSON document',
   },
   examples: {
@@ -48,7 +48,7 @@ export const command: CliCommand = {
     });
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
     const result = checkHistory(history, {
-      stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
+      stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
       shouldStop: () => performance.now() > deadlineMs,
       onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
     });

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { CLIENT_PORT_OPTION, parseClientPort } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
@@ -69,7 +69,7 @@ export const command: CliCommand = {
     const options = readOptions(args, nodes === existingCount ? undefined : nodes);
     const scriptPath = args.text('script');
     if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
-    const start = (): Promise<ShownCluster> =>
+    const start = (): Promise<InteractiveCluster> =>
       args.has('simulated') ? startRunningSimulation(options) : startRealCluster(options, args.has('slow'));
     return await showCluster({ output, start }, context);
   },
@@ -112,13 +112,13 @@ async function runScriptFile(
 ): Promise<number> {
   const { readScript, playScript } = await import('../script-run.ts');
   const script = await readScript(path, context);
-  const start = (): Promise<ShownCluster> => startPausedSimulation({ ...options, clientPorts: false });
+  const start = (): Promise<InteractiveCluster> => startPausedSimulation({ ...options, clientPorts: false });
   return await runUntilStopped(start, context, (cluster, stopped) =>
     playScript({ script, cluster, stopped, isJson, context }),
   );
 }
 
-async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promise<ShownCluster> {
+async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promise<InteractiveCluster> {
   if (isSlow) {
     const { startSlowCluster } = await import('../../demo/tui/slow-cluster.ts');
     return await startSlowCluster(options);
@@ -128,7 +128,7 @@ async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promi
 }
 
 /** Starts a simulated cluster whose time is paused. */
-async function startPausedSimulation(options: ClusterOptions): Promise<ShownCluster> {
+async function startPausedSimulation(options: ClusterOptions): Promise<InteractiveCluster> {
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   return await VirtualCluster.start({
@@ -139,7 +139,7 @@ async function startPausedSimulation(options: ClusterOptions): Promise<ShownClus
 }
 
 /** Starts a simulated cluster whose time runs at the speed of real time. */
-async function startRunningSimulation(options: ClusterOptions): Promise<ShownCluster> {
+async function startRunningSimulation(options: ClusterOptions): Promise<InteractiveCluster> {
   const cluster = await startPausedSimulation(options);
   cluster.time?.control('run');
   return cluster;

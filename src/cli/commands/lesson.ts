@@ -1,6 +1,6 @@
 /** `oxide-kv lesson`: reads a game level from a file, and serves it to the browser, prints a link to it, or checks it. */
 import type { Level } from '../../demo/lessons/level.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { checkActionArgs } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
@@ -64,7 +64,7 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
   const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const counts = { passed: 0, failed: 0 };
-  const printFindings = async (cluster: ShownCluster): Promise<void> => {
+  const printFindings = async (cluster: InteractiveCluster): Promise<void> => {
     const executor = new Executor(cluster);
     try {
       for await (const { hasPassed, text } of checkLevel(level, executor)) {
@@ -76,7 +76,7 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
       await executor.close();
     }
   };
-  const start = (): Promise<ShownCluster> =>
+  const start = (): Promise<InteractiveCluster> =>
     VirtualCluster.start({ nodes: level.nodes, seed: level.seed, mutantRegistry });
   await runUntilStopped(start, context, async (cluster, stopped) => {
     const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);

@@ -16,7 +16,7 @@ import {
 import { tryParseAddress } from '../../net/address.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
-import type { TestStoreOptions } from '../../sim/script/test-server.ts';
+import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context, StopSignal } from '../command.ts';
 import { JSON_EVENT_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
@@ -173,7 +173,7 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
     );
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
   const probes = tryParseAddress(parseProbeAddress(args).probes ?? '');
-  const options: TestStoreOptions = {
+  const options: TestServerOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
     isStopped: isTimeStopped(args, context.env),

@@ -6,7 +6,7 @@ import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz
 import { openPool } from '../../cluster/thread-pool.ts';
 import { PROFILES, type ProfileName, type RunOptions } from '../../sim/fuzz/report.ts';
 import { SEEDS_MAX, type SeedRange, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
-import { NO_TOTALS, type SeedFailure, type Totals, addTotals } from '../../sim/fuzz/totals.ts';
+import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals } from '../../sim/fuzz/totals.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
@@ -183,7 +183,7 @@ async function runBatches(
   });
   const signal = context.watchSignals();
   const batches = splitIntoBatches(fuzzRun.seeds, SEEDS_PER_BATCH[profile]);
-  const state = { totals: NO_TOTALS, isStopped: false };
+  const state = { totals: EMPTY_TOTALS, isStopped: false };
   void signal.stopped.then(() => {
     state.isStopped = true;
     return pool.destroy();

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { omitUndefined } from '../../lib/options.ts';
 import { type Address, tryParseAddress, formatAddress } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
-import type { TestStoreOptions } from '../../sim/script/test-server.ts';
+import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import { readCertificates } from '../certificates.ts';
 import { UsageError } from '../failure.ts';
@@ -19,7 +19,7 @@ interface Url extends Address {
  *
  * @throws UsageError if a URL or a TLS flag is invalid
  */
-export function readListeners(args: Args): TestStoreOptions['listen'] {
+export function readListeners(args: Args): TestServerOptions['listen'] {
   const requestedUrls = readUrls(args, 'listen-client-urls');
   const urls = [
     ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),

@@ -3,7 +3,7 @@ import { appendFileSync } from 'node:fs';
 import { at } from '../../lib/assert.ts';
 import { getErrorCode } from '../../lib/errors.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
-import type { TestStoreOptions } from '../../sim/script/test-server.ts';
+import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, explainError } from '../failure.ts';
@@ -59,7 +59,7 @@ function formatVersion(): string {
 async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
   const warnings = checkUnsupportedFlags(args);
   const listen = readListeners(args);
-  const options: TestStoreOptions = {
+  const options: TestServerOptions = {
     nodes: 3,
     seed: 1,
     listen,

@@ -61,7 +61,7 @@ export async function startLesson(
   perform: (action: Action, executor: Executor) => Promise<unknown> = performAction,
 ): Promise<void> {
   await executor.time.restart({ ...lesson, isTraced: true });
-  executor.syncWithClock();
+  executor.rewindToClockTime();
   for (const line of lesson.prelude) {
     const action = resolveLeader(parseAction(line), executor.cluster.view().leader);
     await waitForNextLine(action, perform(action, executor));

@@ -3,7 +3,7 @@ import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
 import type { Action } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { Tour } from './tour.ts';
 
 /**
@@ -20,7 +20,7 @@ export class CommandRunner {
   readonly tour: Tour;
   #pendingCount = 0;
 
-  constructor(cluster: ShownCluster) {
+  constructor(cluster: InteractiveCluster) {
     this.executor = new Executor(cluster);
     this.tour = new Tour(this.executor);
   }

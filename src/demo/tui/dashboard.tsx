@@ -4,7 +4,7 @@
  */
 import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { LOAD_RATES } from './actions.ts';
 import { countKeyspaceRows, Screen } from './components/screen.tsx';
 import { splitKeys } from './keys.ts';
@@ -15,7 +15,7 @@ const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';
 
 export interface DashboardOptions {
-  readonly cluster: ShownCluster;
+  readonly cluster: InteractiveCluster;
   /** The dashboard ends when this promise settles. */
   readonly stopped: Promise<void>;
   /**

@@ -8,7 +8,7 @@
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/keyspace-reader.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { findNode } from './queries.ts';
 import { makePrintable } from './text.ts';
 
@@ -66,14 +66,14 @@ interface Replica {
 export class KeyspaceWindowReader {
   /** The result of the last update. It stays as it is while no node can be read. */
   current: KeyspaceView = { rows: [], unreadableNodeIds: [], offset: 0, matchCount: 0, isTruncated: false };
-  readonly #cluster: ShownCluster;
+  readonly #cluster: InteractiveCluster;
   /** Identifies the window and the replica states that `current` shows. It is empty if the window must be read again. */
   #cacheKey = '';
   /** The sorted keys that match a filter. */
   #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, cachedUntilMs: 0 };
   #isReading = false;
 
-  constructor(cluster: ShownCluster) {
+  constructor(cluster: InteractiveCluster) {
     this.#cluster = cluster;
   }
 

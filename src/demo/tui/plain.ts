@@ -1,5 +1,5 @@
 /** Prints events as lines, for pipes, scripts and terminals that cannot position the cursor. */
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../../cluster/event-stream.ts';
 import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
@@ -28,7 +28,7 @@ export interface PlainOptions {
  * Writes a line for every event from now on.
  * @returns a function that stops the output
  */
-export function startPrintingEvents(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainOptions): () => void {
+export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
   const level = options.level ?? (json ? 3 : 1);
   const queuedLines: string[] = [];

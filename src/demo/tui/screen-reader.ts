@@ -4,7 +4,7 @@ import { LineSplitter } from '../../lib/line-splitter.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import { COMMANDS } from '../../sim/script/commands.ts';
 import type { Executor } from '../../sim/script/executor.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
@@ -20,7 +20,7 @@ const VERDICT_TEXTS = {
 
 export interface ScreenReaderOptions {
   /** A real or a simulated cluster. The caller stops it. */
-  readonly cluster: ShownCluster;
+  readonly cluster: InteractiveCluster;
   /** The user's input, as a stream of bytes. */
   readonly input: Readable;
   /** Prints one line. It must sanitize the text, which may quote what clients have written. */
@@ -126,7 +126,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
   ];
 }
 
-function listCommands({ time }: ShownCluster): readonly string[] {
+function listCommands({ time }: InteractiveCluster): readonly string[] {
   const usableCommands = COMMANDS.filter(
     ({ syntax, isSimulatedOnly }) => !syntax.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
   );

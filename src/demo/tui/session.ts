@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent, type Tone } from './event-text.ts';
 import { handleKey } from './keys.ts';
 import { KeyspaceWindowReader } from './keyspace.ts';
@@ -21,7 +21,7 @@ const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo', 'beg
 export class DashboardSession {
   /** The message to print on exit. Once the user has shared the run, it contains the command that replays the run. */
   exitMessage = '';
-  readonly #cluster: ShownCluster;
+  readonly #cluster: InteractiveCluster;
   readonly #commandRunner: CommandRunner;
   readonly #keyspaceReader: KeyspaceWindowReader;
   readonly #onQuit: () => void;
@@ -33,13 +33,13 @@ export class DashboardSession {
   #keyspaceRowCount = 1;
   #lastWrittenKey: string | undefined;
 
-  constructor(cluster: ShownCluster, onQuit: () => void) {
+  constructor(cluster: InteractiveCluster, onQuit: () => void) {
     this.#cluster = cluster;
     this.#commandRunner = new CommandRunner(cluster);
     this.#keyspaceReader = new KeyspaceWindowReader(cluster);
     this.#onQuit = onQuit;
     // If this is a replay, its commands have already been executed, and they may have left a write load running.
-    if (cluster.time !== undefined) this.#commandRunner.executor.syncWithClock();
+    if (cluster.time !== undefined) this.#commandRunner.executor.rewindToClockTime();
     const timer = setInterval(() => void this.#tick(timer), PUBLISH_INTERVAL_MS);
     this.#cleanups = [
       () => clearInterval(timer),

@@ -3,7 +3,7 @@ import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
-import type { ShownView, TimeView } from '../../sim/time-travel/view.ts';
+import type { ClusterViewWithTime, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
 import { findNode, isInMinority } from './queries.ts';
@@ -84,7 +84,7 @@ export interface EventLine extends EventText {
 }
 
 /** Summarizes a cluster, and the history of the requests that the executor has sent to it. */
-export function summarizeCluster(view: ShownView, executor: Executor): ClusterSummary {
+export function summarizeCluster(view: ClusterViewWithTime, executor: Executor): ClusterSummary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
   return {
     ...executor.summary,

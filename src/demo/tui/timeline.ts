@@ -1,5 +1,5 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
-import type { ShownView } from '../../sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
 import type { EventLine } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
@@ -23,7 +23,7 @@ export class Timeline {
     this.#events = events.toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }
 
-  addView({ atMs, nodes, time }: ShownView): void {
+  addView({ atMs, nodes, time }: ClusterViewWithTime): void {
     if (time?.isPast === true) return;
     const second = Math.floor(atMs / 1000);
     const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);

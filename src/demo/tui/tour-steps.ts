@@ -4,7 +4,7 @@
  */
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
-import type { ShownView } from '../../sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
 import { findNode, findTerm, isInMinority } from './queries.ts';
 import {
   createNodePrompt,
@@ -35,7 +35,7 @@ interface ExperimentStep {
    * Compares the cluster with the last view before the user's action. Returns undefined until the effect of the action is
    * visible.
    */
-  readonly checkEffect: (previousView: ShownView, input: TourInput) => StepProgress | undefined;
+  readonly checkEffect: (previousView: ClusterViewWithTime, input: TourInput) => StepProgress | undefined;
 }
 
 /**
@@ -44,7 +44,7 @@ interface ExperimentStep {
  */
 interface RecoveryStep {
   readonly title: string;
-  readonly checkRepair: (previousView: ShownView, input: TourInput) => StepProgress;
+  readonly checkRepair: (previousView: ClusterViewWithTime, input: TourInput) => StepProgress;
 }
 
 /**
@@ -115,7 +115,7 @@ function promptToWrite({ executor }: TourInput): Prompt {
   return { text: 'Write the value 1 to the key x, and watch the logs.', command: 'set x 1' };
 }
 
-function checkWrite(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+function checkWrite(previousView: ClusterViewWithTime, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findLeader(previousView)?.raft;
   const leader = findLeader(view);
   if (oldLeader === undefined || leader?.raft.term !== oldLeader.term) return undefined;
@@ -145,7 +145,7 @@ function promptToCrashLeader({ view: { leader } }: TourInput): Prompt {
   );
 }
 
-function checkElection(previousView: ShownView, input: TourInput): StepProgress | undefined {
+function checkElection(previousView: ClusterViewWithTime, input: TourInput): StepProgress | undefined {
   const oldLeader = findNode(input.view, previousView.leader);
   if (oldLeader?.state !== 'crashed') return undefined;
   const preconditionPrompt = findUnhealthyClusterPrompt(input, [oldLeader]);
@@ -167,7 +167,7 @@ function checkElection(previousView: ShownView, input: TourInput): StepProgress 
   };
 }
 
-function checkRestart(previousView: ShownView, input: TourInput): StepProgress {
+function checkRestart(previousView: ClusterViewWithTime, input: TourInput): StepProgress {
   const { id, status } = at(listCrashed(previousView), 0);
   const node = findNode(input.view, id);
   if (node?.state === 'crashed')
@@ -205,7 +205,7 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
   return createNodePrompt(text, command, view.leader, 'p');
 }
 
-function checkPartition(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findNode(view, previousView.leader);
   if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
   // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores those
@@ -238,7 +238,7 @@ function checkPartition(previousView: ShownView, { view }: TourInput): StepProgr
   };
 }
 
-function checkHeal(previousView: ShownView, input: TourInput): StepProgress {
+function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepProgress {
   const { view } = input;
   if (view.links.length > 0)
     return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', hotkeys: 'h' };
@@ -295,7 +295,7 @@ function promptToCrashMajority({ view }: TourInput): Prompt {
   );
 }
 
-function checkOutage(_: ShownView, input: TourInput): StepProgress | undefined {
+function checkOutage(_: ClusterViewWithTime, input: TourInput): StepProgress | undefined {
   const { view } = input;
   if (hasMajority(view)) return undefined;
   const faultPrompt = findFaultPrompt(input, view.nodes);
@@ -310,7 +310,7 @@ function checkOutage(_: ShownView, input: TourInput): StepProgress | undefined {
   };
 }
 
-function checkRecovery(previousView: ShownView, input: TourInput): StepProgress {
+function checkRecovery(previousView: ClusterViewWithTime, input: TourInput): StepProgress {
   const { view } = input;
   const crashedNodes = listCrashed(view);
   if (listVoters(view).length - crashedNodes.length < view.quorum) {
@@ -338,24 +338,24 @@ function checkRecovery(previousView: ShownView, input: TourInput): StepProgress 
   };
 }
 
-function hasMajority(view: ShownView): boolean {
+function hasMajority(view: ClusterViewWithTime): boolean {
   return listRunningVoters(view).length >= view.quorum;
 }
 
-function listCrashed(view: ShownView): readonly NodeView[] {
+function listCrashed(view: ClusterViewWithTime): readonly NodeView[] {
   return listVoters(view).filter(({ state }) => state === 'crashed');
 }
 
-function listFollowers(view: ShownView): readonly NodeView[] {
+function listFollowers(view: ClusterViewWithTime): readonly NodeView[] {
   return listRunningVoters(view).filter(({ id }) => id !== view.leader);
 }
 
 /** The highest commitIndex that any node has reported. */
-function findCommitIndex(view: ShownView): number {
+function findCommitIndex(view: ClusterViewWithTime): number {
   return Math.max(0, ...view.nodes.map(({ status }) => status?.raft.commit ?? 0));
 }
 
-function describeRunningNodes(view: ShownView): string {
+function describeRunningNodes(view: ClusterViewWithTime): string {
   return `Running nodes: ${listRunningVoters(view).length} of ${listVoters(view).length}; a majority is ${view.quorum}.`;
 }
 

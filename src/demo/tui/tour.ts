@@ -3,7 +3,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../sim/script/executor.ts';
-import type { ShownView } from '../../sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
 import type { Prompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';
 
@@ -21,7 +21,7 @@ export class Tour {
   /** The index of the current step, or undefined while the tour is closed. */
   #stepIndex: number | undefined;
   /** The last view before the user's action. It is undefined while the preconditions of the step are not met. */
-  #viewBeforeAction: ShownView | undefined;
+  #viewBeforeAction: ClusterViewWithTime | undefined;
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
 
@@ -79,7 +79,7 @@ export class Tour {
     };
   }
 
-  #advance(index: number, view: ShownView): StepProgress {
+  #advance(index: number, view: ClusterViewWithTime): StepProgress {
     const step = at(STEPS, index);
     const input = { view, executor: this.#executor };
     if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);

@@ -4,7 +4,9 @@
  */
 import type { Random } from '../../lib/random.ts';
 
-/** Returns how far a clock's rate may deviate from 1, so that no two clocks differ by more than the fraction `drift`. */
+/**
+ * Returns how far a clock's rate may deviate from 1 if the rates of any two clocks may differ by at most the fraction `drift`.
+ */
 export function computeClockSpread(drift: number): number {
   return (0.9999 * drift) / (2 - drift);
 }

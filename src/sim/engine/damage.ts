@@ -12,12 +12,12 @@ import {
 } from '../../storage/wal/segment.ts';
 import type { CrashFileSystem } from './disk.ts';
 
-/** The possible sizes of the log's tail in which {@link flipRecentBit} flips a bit. One is picked at random. */
+/** {@link flipRecentBit} flips a bit in the last N bytes of the log, and picks N at random from this list. */
 const TAIL_SIZES_BYTES: readonly number[] = [100, 400, 1500];
 
 /**
- * Flips one bit in a file below `directory`. The last records of the log are never damaged, because recovery takes damage for a
- * torn write unless a later record proves that the damaged bytes were durable.
+ * Flips one bit in a file below `directory`. The last records of the log are never damaged. Recovery would treat damage there as
+ * a torn write, because no later record proves that those bytes were durable.
  *
  * @param fs must not inject faults during this call
  * @returns a description of what was done

@@ -8,7 +8,10 @@ export type DataChange =
 export interface FileContent {
   bytes: Uint8Array;
   size: number;
-  /** The offset of the hole at the end of the file, which reads as zeros and takes no space. It is at most `size`. */
+  /**
+   * The offset at which the sparse end of the file begins. That region reads as zeros and takes no space. If the file is not
+   * sparse, this equals `size`.
+   */
   holeStart: number;
 }
 

@@ -1,8 +1,9 @@
 /**
- * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry (a name) is *pending*
- * until it is synced: `File.sync()` for data and size, `syncDirectory()` for names. At a power cut each pending operation is
- * kept, lost or, if it is a write, torn, independently of the others and of their order, as operating systems allow (Pillai et
- * al., "All File Systems Are Not Created Equal", 2014). Single calls can be made to fail.
+ * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry is *pending* until it
+ * is synced, by `File.sync()` for data and size, and by `syncDirectory()` for directory entries. At a power cut, each pending
+ * operation is kept or lost, and a write may also be torn. This happens independently for each operation, regardless of order, as
+ * operating systems allow (Pillai et al., "All File Systems Are Not Created Equal", 2014). Faults can also be injected into
+ * individual calls.
  */
 import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
@@ -70,14 +71,14 @@ export type Fault =
   /** A sync fails and drops the unwritten pages: reads still return them, and the next sync succeeds without writing them. */
   | { readonly kind: 'dropPages'; readonly errno: Errno }
   /** A sync reports success and does nothing. */
-  | { readonly kind: 'lie' };
+  | { readonly kind: 'ignoreSync' };
 
 /** Returns the fault to inject into a call, or undefined to let the call succeed. */
 export type CallInterceptor = (call: Call) => Fault | undefined;
 
 /**
- * A planned fault. It is injected into call number `atCall`, counted from the time when the fault is planned. If `kind` is set,
- * the fault is injected into the first call of that kind whose number is at least `atCall`.
+ * A fault that is scheduled for call number `atCall`, counted from the moment of scheduling. If `kind` is set, the fault is
+ * injected into the first call of that kind whose number is at least `atCall`.
  */
 export interface DiskFault {
   readonly atCall: number;
@@ -104,11 +105,11 @@ const ERRNO_TEXT = {
   ENOTDIR: 'not a directory',
 } as const;
 
-/** A change to a directory entry. The entry is removed if `node` is undefined. */
-export interface NameChange {
+/** A change to a directory entry. The entry is removed if `inode` is undefined. */
+export interface DirectoryChange {
   readonly directory: Directory;
   readonly name: string;
-  readonly node: DiskFile | Directory | undefined;
+  readonly inode: DiskFile | Directory | undefined;
 }
 
 export interface Directory {
@@ -123,7 +124,7 @@ export interface Directory {
 export interface DiskImage {
   readonly root: Directory;
   /** The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is atomic. */
-  readonly pendingNameChanges: readonly (readonly NameChange[])[];
+  readonly pendingDirectoryChanges: readonly (readonly DirectoryChange[])[];
 }
 
 export interface SyncListener {
@@ -133,7 +134,10 @@ export interface SyncListener {
   onDirectorySynced(root: Directory): void;
 }
 
-/** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
+/**
+ * The simulated disk. After a power cut, every call on this instance throws. Continue with the instance that
+ * {@link CrashFileSystem.crash} returns.
+ */
 export class CrashFileSystem implements FileSystem {
   /** A hook that runs before every file system call and may inject a fault into it. */
   intercept: CallInterceptor | undefined;
@@ -143,7 +147,7 @@ export class CrashFileSystem implements FileSystem {
   listener: SyncListener | undefined;
   readonly #sectorBytes: number;
   readonly #root: Directory;
-  #pendingNameChanges: readonly (readonly NameChange[])[];
+  #pendingDirectoryChanges: readonly (readonly DirectoryChange[])[];
   #callCount = 0;
   readonly #callCountsByKind = new Map<CallKind, number>();
   #isPoweredOff = false;
@@ -155,12 +159,12 @@ export class CrashFileSystem implements FileSystem {
   constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
     this.#sectorBytes = options.sectorBytes ?? 512;
     this.#root = options.image?.root ?? createDirectory();
-    this.#pendingNameChanges = options.image?.pendingNameChanges ?? [];
+    this.#pendingDirectoryChanges = options.image?.pendingDirectoryChanges ?? [];
   }
 
   /** The contents of the disk, for moving them to another disk. Do not use this disk afterwards. */
   get image(): DiskImage {
-    return { root: this.#root, pendingNameChanges: this.#pendingNameChanges };
+    return { root: this.#root, pendingDirectoryChanges: this.#pendingDirectoryChanges };
   }
 
   get callCount(): number {
@@ -170,14 +174,14 @@ export class CrashFileSystem implements FileSystem {
   /** The space that all files take. A hole at the end of a file does not count. */
   get usedBytes(): number {
     let totalBytes = 0;
-    for (const inode of this.#iterateInodes()) totalBytes += inode.content.holeStart;
+    for (const inode of this.#iterateFiles()) totalBytes += inode.content.holeStart;
     return totalBytes;
   }
 
   /** Whether a power cut now could lose something. */
   get hasPendingChanges(): boolean {
-    if (this.#pendingNameChanges.length > 0) return true;
-    return [...this.#iterateInodes()].some(hasPendingChanges);
+    if (this.#pendingDirectoryChanges.length > 0) return true;
+    return [...this.#iterateFiles()].some(hasPendingChanges);
   }
 
   /** Cuts the power and returns the disk as it is found afterwards. This instance no longer works. */
@@ -185,7 +189,8 @@ export class CrashFileSystem implements FileSystem {
     this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
     const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.fraction();
-    for (const changes of this.#pendingNameChanges) if (random.chance(keepRatio)) makeNamesDurable(changes);
+    for (const changes of this.#pendingDirectoryChanges)
+      if (random.chance(keepRatio)) makeDirectoryChangesDurable(changes);
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
@@ -200,23 +205,23 @@ export class CrashFileSystem implements FileSystem {
     return this.#copyDisk('cached', ({ content }) => createFileFromContent(copyContent(content)));
   }
 
-  #copyDisk(names: 'cached' | 'durable', copyFile: (file: DiskFile) => DiskFile): CrashFileSystem {
+  #copyDisk(view: 'cached' | 'durable', copyFile: (file: DiskFile) => DiskFile): CrashFileSystem {
     const copyTree = (source: Directory): Directory => {
       const directory = createDirectory();
-      for (const [name, node] of source[names]) {
+      for (const [name, node] of source[view]) {
         const copiedNode = node.kind === 'directory' ? copyTree(node) : copyFile(node);
         directory.cached.set(name, copiedNode);
         directory.durable.set(name, copiedNode);
       }
       return directory;
     };
-    const image = { root: copyTree(this.#root), pendingNameChanges: [] };
+    const image = { root: copyTree(this.#root), pendingDirectoryChanges: [] };
     return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
   }
 
   /** Returns the current bytes of a file. This does not count as a call. */
   peekFile(path: string): Uint8Array {
-    return readAll(this.#getInode(path, 'read').content);
+    return readAll(this.#getFile(path, 'read').content);
   }
 
   /** Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old copy. */
@@ -230,19 +235,19 @@ export class CrashFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     if (mode !== 'create')
       return this.#runCall('open', path, () =>
-        this.#createHandle(path, this.#getInode(path, 'open'), mode === 'readWrite'),
+        this.#createHandle(path, this.#getFile(path, 'open'), mode === 'readWrite'),
       );
     return this.#runCall('create', path, () => {
       const { directory, name } = this.#getParent(path, 'create');
       if (directory.cached.has(name)) throw createErrnoError('create', path, 'EEXIST');
       const inode = createFile();
-      this.#changeNames([{ directory, name, node: inode }]);
+      this.#applyDirectoryChanges([{ directory, name, inode: inode }]);
       return this.#createHandle(path, inode, true);
     });
   }
 
   exists(path: string): boolean {
-    return this.#runCall('exists', path, () => this.#findNode(path) !== undefined);
+    return this.#runCall('exists', path, () => this.#findInode(path) !== undefined);
   }
 
   list(path: string): readonly string[] {
@@ -256,7 +261,7 @@ export class CrashFileSystem implements FileSystem {
         let next = directory.cached.get(name);
         if (next === undefined) {
           next = createDirectory();
-          this.#changeNames([{ directory, name, node: next }]);
+          this.#applyDirectoryChanges([{ directory, name, inode: next }]);
         }
         if (next.kind !== 'directory') throw createErrnoError('create directory', path, 'EEXIST');
         directory = next;
@@ -268,36 +273,36 @@ export class CrashFileSystem implements FileSystem {
     this.#runCall('rename', to, () => {
       const source = this.#getParent(from, 'rename');
       const target = this.#getParent(to, 'rename');
-      const node = source.directory.cached.get(source.name);
-      if (node === undefined) throw createErrnoError('rename', from, 'ENOENT');
+      const inode = source.directory.cached.get(source.name);
+      if (inode === undefined) throw createErrnoError('rename', from, 'ENOENT');
       if (target.directory.cached.get(target.name)?.kind === 'directory')
         throw createErrnoError('rename', to, 'EISDIR');
-      this.#changeNames([
-        { ...source, node: undefined },
-        { ...target, node },
+      this.#applyDirectoryChanges([
+        { ...source, inode: undefined },
+        { ...target, inode },
       ]);
     });
   }
 
   remove(path: string): void {
     this.#runCall('remove', path, () => {
-      this.#getInode(path, 'remove');
-      this.#changeNames([{ ...this.#getParent(path, 'remove'), node: undefined }]);
+      this.#getFile(path, 'remove');
+      this.#applyDirectoryChanges([{ ...this.#getParent(path, 'remove'), inode: undefined }]);
     });
   }
 
   syncDirectory(path: string): void {
     const fault = this.#interceptCall('syncDirectory', path);
     if (fault?.kind === 'powerCut') this.#cutPower();
-    if (fault?.kind === 'lie' || SYNC_UNSUPPORTED_CODES.has(fault?.errno)) return;
+    if (fault?.kind === 'ignoreSync' || SYNC_UNSUPPORTED_CODES.has(fault?.errno)) return;
     if (fault !== undefined) throw createErrnoError('syncDirectory', path, fault.errno);
     const directory = this.#getDirectory(path, 'sync directory');
-    const remainingChanges: (readonly NameChange[])[] = [];
-    for (const changes of this.#pendingNameChanges) {
-      if (changes.some((change) => change.directory === directory)) makeNamesDurable(changes);
+    const remainingChanges: (readonly DirectoryChange[])[] = [];
+    for (const changes of this.#pendingDirectoryChanges) {
+      if (changes.some((change) => change.directory === directory)) makeDirectoryChangesDurable(changes);
       else remainingChanges.push(changes);
     }
-    this.#pendingNameChanges = remainingChanges;
+    this.#pendingDirectoryChanges = remainingChanges;
     this.listener?.onDirectorySynced(this.#root);
   }
 
@@ -357,14 +362,14 @@ export class CrashFileSystem implements FileSystem {
       size: () => this.#runCall(checkAllowed('size'), path, () => inode.content.size),
       truncate: (size) =>
         this.#runCall(checkAllowed('truncate'), path, () => {
-          // The operating system does nothing if the file already has this size in memory. That holds even if the size never
-          // reached the disk, because a sync failed.
+          // Truncating to the current size is a no-op, as in a real operating system. This is so even if a failed sync kept that
+          // size from reaching the disk.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
         }),
       sync: () => {
         const fault = this.#interceptCall(checkAllowed('sync'), path);
         if (fault?.kind === 'powerCut') this.#cutPower();
-        if (fault?.kind === 'lie') return;
+        if (fault?.kind === 'ignoreSync') return;
         if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
         if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
         const changes = resolvePendingChanges(inode, 'durable');
@@ -421,33 +426,33 @@ export class CrashFileSystem implements FileSystem {
     if (random.chance(0.5)) resize(content, Math.max(content.size, offset + bytes.length));
   }
 
-  #changeNames(changes: readonly NameChange[]): void {
-    for (const { directory, name, node } of changes) setName(directory.cached, name, node);
-    this.#pendingNameChanges = [...this.#pendingNameChanges, changes];
+  #applyDirectoryChanges(changes: readonly DirectoryChange[]): void {
+    for (const { directory, name, inode } of changes) setDirectoryEntry(directory.cached, name, inode);
+    this.#pendingDirectoryChanges = [...this.#pendingDirectoryChanges, changes];
   }
 
-  *#iterateInodes(directory: Directory = this.#root): IterableIterator<DiskFile> {
+  *#iterateFiles(directory: Directory = this.#root): IterableIterator<DiskFile> {
     for (const node of directory.cached.values()) {
-      if (node.kind === 'directory') yield* this.#iterateInodes(node);
+      if (node.kind === 'directory') yield* this.#iterateFiles(node);
       else yield node;
     }
   }
 
-  #findNode(path: string): DiskFile | Directory | undefined {
+  #findInode(path: string): DiskFile | Directory | undefined {
     let node: DiskFile | Directory | undefined = this.#root;
     for (const name of splitPath(path)) node = node?.kind === 'directory' ? node.cached.get(name) : undefined;
     return node;
   }
 
-  #getInode(path: string, action: string): DiskFile {
-    const node = this.#findNode(path);
+  #getFile(path: string, action: string): DiskFile {
+    const node = this.#findInode(path);
     if (node === undefined) throw createErrnoError(action, path, 'ENOENT');
     if (node.kind === 'directory') throw createErrnoError(action, path, 'EISDIR');
     return node;
   }
 
   #getDirectory(path: string, action: string): Directory {
-    const node = this.#findNode(path);
+    const node = this.#findInode(path);
     if (node === undefined) throw createErrnoError(action, path, 'ENOENT');
     if (!(node.kind === 'directory')) throw createErrnoError(action, path, 'ENOTDIR');
     return node;
@@ -469,11 +474,15 @@ function splitPath(path: string): string[] {
   return path.split('/').filter((name) => name !== '' && name !== '.');
 }
 
-function makeNamesDurable(changes: readonly NameChange[]): void {
-  for (const { directory, name, node } of changes) setName(directory.durable, name, node);
+function makeDirectoryChangesDurable(changes: readonly DirectoryChange[]): void {
+  for (const { directory, name, inode } of changes) setDirectoryEntry(directory.durable, name, inode);
 }
 
-function setName(names: Map<string, DiskFile | Directory>, name: string, node: DiskFile | Directory | undefined): void {
+function setDirectoryEntry(
+  names: Map<string, DiskFile | Directory>,
+  name: string,
+  node: DiskFile | Directory | undefined,
+): void {
   if (node === undefined) names.delete(name);
   else names.set(name, node);
 }

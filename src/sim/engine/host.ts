@@ -22,7 +22,7 @@ export type MutantRegistry = (name: string | undefined) => {
 };
 
 /** The settings of a simulated node, which are the same at every start. */
-export interface NodePlan {
+export interface SimNodeSettings {
   readonly id: NodeId;
   /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
   readonly voters: readonly NodeId[];
@@ -31,8 +31,9 @@ export interface NodePlan {
   readonly raft: Partial<RaftConfig>;
   /** Name of the cluster, which nodes compare in their handshake. */
   readonly cluster: string;
-  /** See `NodeOptions` for this field and the next. */
+  /** See `NodeOptions.shouldElectAtOnce`. */
   readonly shouldCampaignOnBootstrap?: boolean;
+  /** See `NodeOptions.soleVoterWaitMs`. */
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
@@ -43,7 +44,7 @@ export interface NodePlan {
   readonly historyRevisions: number;
   /** A fixed size limit for the history. By default, the limit is derived from the size of the data and the free disk space. */
   readonly historyBytesMax?: number;
-  /** With less free space than this, a node rejects clients' writes. */
+  /** A node rejects client writes when its disk has less free space than this. */
   readonly reserveBytes: number;
   readonly storage: StorageChoice;
   /** The name of the mutant that this run uses, or undefined for a correct node. */
@@ -55,12 +56,12 @@ export type HostCall =
   /** Starts the node from its disk. `bootId` counts the node's starts. */
   | {
       readonly kind: 'start';
-      readonly plan: NodePlan;
+      readonly plan: SimNodeSettings;
       readonly bootId: number;
       readonly nowMs: number;
       readonly clockRate: number;
     }
-  /** Runs one turn of the node, with all input that has arrived since the last turn. */
+  /** Runs one turn of the node (one iteration of its main loop), with the input that has arrived since the last turn. */
   | {
       readonly kind: 'turn';
       /** The time at the beginning of the turn. */
@@ -75,7 +76,7 @@ export type HostCall =
       /** Whether the turn includes all input that has arrived so far. See `Node.turn`. */
       readonly hasAllInput: boolean;
       /** Whether to fire the election timer at the beginning of this turn, regardless of its deadline. */
-      readonly timesOut?: boolean;
+      readonly firesElectionTimer?: boolean;
       /** The peers that have connected or reconnected since the last turn. */
       readonly connectedPeers: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
@@ -92,8 +93,8 @@ export type HostCall =
   | { readonly kind: 'cutPower'; readonly mode: CrashMode }
   /** Ends the process and deletes its data directory. */
   | { readonly kind: 'wipe' }
-  /** Replaces the faults of the disk. */
-  | { readonly kind: 'disk'; readonly state: DiskState }
+  /** Sets the faults to inject into the disk, replacing the previous ones. */
+  | { readonly kind: 'disk'; readonly state: DiskFaultSettings }
   /**
    * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent` does so
    * in the newest log records. `cut` truncates the log, which no checksum can detect.
@@ -106,9 +107,9 @@ export type HostCall =
   /** Reads the status of a running node. */
   | { readonly kind: 'status' };
 
-/** The faults of a disk. */
-export interface DiskState {
-  /** Each of these faults happens once, at a numbered file system call. */
+/** The faults to inject into a disk. */
+export interface DiskFaultSettings {
+  /** Each of these faults is injected once, into the file system call that it specifies. */
   readonly faults: readonly DiskFault[];
   /** Additional duration of each sync. */
   readonly syncMs: number;
@@ -120,7 +121,7 @@ export interface DiskState {
   readonly isOutOfDescriptors: boolean;
 }
 
-export const HEALTHY_DISK: DiskState = {
+export const HEALTHY_DISK: DiskFaultSettings = {
   faults: [],
   syncMs: 0,
   freeBytes: Infinity,
@@ -149,7 +150,7 @@ export type HostResult =
       readonly kind: 'up';
       /** When the node needs its next turn, on its own clock. It is Infinity if the node has no timer. */
       readonly deadlineMs: number;
-      /** How long the disk has blocked this turn. */
+      /** How long this turn was blocked by slow syncs. */
       readonly diskMs: number;
       readonly events: readonly NodeEvent[];
       readonly observation: Observation;

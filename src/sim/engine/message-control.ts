@@ -29,15 +29,15 @@ export class MessageControl<M> {
     this.#network = network;
   }
 
-  /** Whether no message is watched, dropped, held or copied. */
-  get isIdle(): boolean {
+  /** Whether there are no listeners and no filters, so that messages can bypass {@link admit}. */
+  get isPassThrough(): boolean {
     return (
       this.#listeners.length + this.#dropFilters.length + this.#holdFilters.length + this.#copyFilters.length === 0
     );
   }
 
   /** Calls the listener with every message that is sent. */
-  watch(listener: (message: M) => void): void {
+  addListener(listener: (message: M) => void): void {
     this.#listeners = [...this.#listeners, listener];
   }
 
@@ -95,7 +95,8 @@ export class MessageControl<M> {
   }
 
   /**
-   * Holds the selected messages and returns them. If `selection` is a number, messages in flight are counted before held ones.
+   * Holds the selected messages and returns them. The selection applies to the messages in flight first, and then to those that
+   * are already held.
    */
   selectAndHold(filter: MessageFilter<M>, selection: MatchSelection): readonly M[] {
     if (typeof selection === 'number') {

@@ -1,7 +1,7 @@
 /**
- * The network between simulated nodes, which decides whether, when and how often each frame arrives. The latency of a directed
- * link has a heavy-tailed distribution. A link may be cut, and may lose, duplicate, replay, reorder and delay frames. Like every
- * transport, the network never duplicates forwarded requests or handshakes (see net/protocol.ts).
+ * The network between simulated nodes, which decides whether, when and how often each frame (a batch of messages) arrives. The
+ * latency of a directed link has a heavy-tailed distribution. A link may be cut, and may lose, duplicate, replay, reorder and
+ * delay frames. Like the real transports, it never duplicates forwarded requests or handshakes (see net/protocol.ts).
  */
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -50,7 +50,7 @@ const REPLAY_FRAMES_MAX = 16;
 /**
  * The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `NodeTiming.isInstant`).
  */
-const GAP_MS = 0.001;
+const ARRIVAL_GAP_MS = 0.001;
 
 interface SimulatedLink {
   readonly random: Random;
@@ -58,11 +58,11 @@ interface SimulatedLink {
   /** The number of faults that currently cut the link. The link works again when all of them have ended. */
   cutCount: number;
   /** No frame arrives before this time. */
-  cloggedUntilMs: number;
+  delayedUntilMs: number;
   lastArrivalMs: number;
   framesInFlight: number;
   /** Frames with a lower number belong to a broken connection, and are not delivered. */
-  firstValidFrame: number;
+  firstValidFrameNumber: number;
   nextFrameNumber: number;
   readonly replayFrames: Uint8Array[];
 }
@@ -110,15 +110,15 @@ export class Network {
   }
 
   /** Holds back all frames of a link until `untilMs`. They then arrive together, in order. */
-  clog(from: NodeId, to: NodeId, untilMs: number): void {
+  delayUntil(from: NodeId, to: NodeId, untilMs: number): void {
     const link = this.#getLink(from, to);
-    link.cloggedUntilMs = Math.max(link.cloggedUntilMs, untilMs);
+    link.delayedUntilMs = Math.max(link.delayedUntilMs, untilMs);
   }
 
   /** Replaces the link's connection with a new one, so that the frames in flight are lost. */
   reset(from: NodeId, to: NodeId): void {
     const link = this.#getLink(from, to);
-    link.firstValidFrame = link.nextFrameNumber;
+    link.firstValidFrameNumber = link.nextFrameNumber;
   }
 
   /** Ends all cuts and delays, and sets the quality of all links. Frames in flight arrive as planned. */
@@ -126,7 +126,7 @@ export class Network {
     for (const links of this.#links.values()) {
       for (const link of links.values()) {
         link.cutCount = 0;
-        link.cloggedUntilMs = 0;
+        link.delayedUntilMs = 0;
         link.lastArrivalMs = 0;
         link.quality = quality;
       }
@@ -151,8 +151,8 @@ export class Network {
       return { frameNumber, arrivals: [] };
     const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
     if (quality.duplicateChance > 0 && random.chance(quality.duplicateChance)) {
-      const repeatable = extractRepeatable(bytes);
-      if (repeatable !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: repeatable });
+      const duplicable = extractDuplicableMessages(bytes);
+      if (duplicable !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: duplicable });
     }
     if (quality.replayChance > 0) {
       const oldFrame = link.replayFrames[random.int(0, REPLAY_FRAMES_MAX - 1)];
@@ -171,7 +171,7 @@ export class Network {
   recordArrival(from: NodeId, to: NodeId, frameNumber: number): boolean {
     const link = this.#getLink(from, to);
     link.framesInFlight -= 1;
-    return link.cutCount === 0 && frameNumber >= link.firstValidFrame;
+    return link.cutCount === 0 && frameNumber >= link.firstValidFrameNumber;
   }
 
   #getLink(from: NodeId, to: NodeId): SimulatedLink {
@@ -183,10 +183,10 @@ export class Network {
       random: new Random(`${this.#seed}/link/${from}-${to}`),
       quality: this.#quality,
       cutCount: 0,
-      cloggedUntilMs: 0,
+      delayedUntilMs: 0,
       lastArrivalMs: 0,
       framesInFlight: 0,
-      firstValidFrame: 0,
+      firstValidFrameNumber: 0,
       nextFrameNumber: 0,
       replayFrames: [],
     };
@@ -197,31 +197,31 @@ function planArrivalMs(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
   const factor = quality.tailChance > 0 && random.chance(quality.tailChance) ? quality.tailFactor : 1;
   const baseLatencyMs = quality.latencyMsMin + random.fraction() * quality.jitterMs;
-  let atMs = Math.max(nowMs + baseLatencyMs * factor, link.cloggedUntilMs);
+  let atMs = Math.max(nowMs + baseLatencyMs * factor, link.delayedUntilMs);
   const mayOvertake = quality.reorderChance > 0 && random.chance(quality.reorderChance);
-  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (baseLatencyMs === 0 ? 0 : GAP_MS));
+  if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (baseLatencyMs === 0 ? 0 : ARRIVAL_GAP_MS));
   link.lastArrivalMs = Math.max(link.lastArrivalMs, atMs);
   return atMs;
 }
 
 function rememberForReplay(link: SimulatedLink, bytes: Uint8Array): void {
-  const repeatable = extractRepeatable(bytes);
-  if (repeatable === undefined) return;
-  if (link.replayFrames.length < REPLAY_FRAMES_MAX) link.replayFrames.push(repeatable);
-  else link.replayFrames[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = repeatable;
+  const duplicable = extractDuplicableMessages(bytes);
+  if (duplicable === undefined) return;
+  if (link.replayFrames.length < REPLAY_FRAMES_MAX) link.replayFrames.push(duplicable);
+  else link.replayFrames[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = duplicable;
 }
 
 /**
- * Returns a frame with only the messages that a transport may duplicate, which are those that carry their own term. Returns
- * undefined if there are none.
+ * Returns a frame with only the messages that a transport may duplicate, or undefined if there are none. These are the Raft and
+ * snapshot messages, whose term lets the receiver detect a stale copy.
  */
-function extractRepeatable(bytes: Uint8Array): Uint8Array | undefined {
+function extractDuplicableMessages(bytes: Uint8Array): Uint8Array | undefined {
   const envelopes = ENVELOPES_CODEC.decode(bytes);
-  const repeatable = envelopes.filter(
+  const duplicable = envelopes.filter(
     ({ kind }) => kind === 'raft' || kind === 'snapshotPart' || kind === 'snapshotAck',
   );
-  if (repeatable.length === envelopes.length) return bytes;
-  return repeatable.length === 0 ? undefined : ENVELOPES_CODEC.encode(repeatable);
+  if (duplicable.length === envelopes.length) return bytes;
+  return duplicable.length === 0 ? undefined : ENVELOPES_CODEC.encode(duplicable);
 }
 
 /** A directed pair of nodes. */

@@ -14,7 +14,9 @@ export interface QueuedRequest {
   readonly options: SubmitOptions;
 }
 
-/** The input that a node reads when it begins a turn, which is the time and the messages from its peers. */
+/**
+ * The input that a node reads at the beginning of a turn: the current time, its new connections and the frames from its peers.
+ */
 export interface TurnInput {
   /** The time on the node's own clock. */
   readonly nowMs: number;
@@ -22,7 +24,9 @@ export interface TurnInput {
   readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
 }
 
-/** Frames and replies that leave a node together, once the sync before them is done. A crash before that loses them. */
+/**
+ * Frames and replies that a node sends together once the preceding sync has finished. They are lost if the node crashes first.
+ */
 export interface OutputBatch {
   /** Delay from the beginning of the call. */
   readonly afterMs: number;
@@ -63,7 +67,7 @@ export class ScheduledNode {
   /** The input of a turn that was paused in the middle. */
   turnInput: TurnInput | undefined;
   /** Whether the election timer fires in the next turn, ahead of its deadline. */
-  timesOut = false;
+  firesElectionTimer = false;
   /** When the node's next timer fires. */
   timerMs: number = Infinity;
   /** The time of the node's queued turn. */
@@ -72,7 +76,7 @@ export class ScheduledNode {
   turnSeq = 0;
   frames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
   requests: QueuedRequest[] = [];
-  readonly connectedPeers: Set<NodeId> = new Set();
+  readonly newlyConnectedPeers: Set<NodeId> = new Set();
   /** The ids of the requests to which the node has not responded yet. */
   readonly pendingRequestIds: Set<number> = new Set();
   /** Output that waits for a slow sync. */
@@ -91,23 +95,25 @@ export class ScheduledNode {
 
   /** Changes the rate of the node's clock, and moves the next timer accordingly. */
   setClockRate(rate: number, nowMs: number): void {
-    const ownTimerMs = this.clock.read(this.timerMs);
+    const localTimerMs = this.clock.read(this.timerMs);
     this.clock.setRate(rate, nowMs);
-    this.timerMs = this.clock.toTrueTime(ownTimerMs);
+    this.timerMs = this.clock.toTrueTime(localTimerMs);
   }
 
   get hasInput(): boolean {
-    return this.frames.length > 0 || this.requests.length > 0 || this.connectedPeers.size > 0 || this.timesOut;
+    return (
+      this.frames.length > 0 || this.requests.length > 0 || this.newlyConnectedPeers.size > 0 || this.firesElectionTimer
+    );
   }
 
   /** Begins a turn by reading the clock and taking the queued messages from peers. */
   takeInput(atMs: number): TurnInput {
     const turnInput = {
       nowMs: this.clock.read(atMs),
-      connectedPeers: [...this.connectedPeers],
+      connectedPeers: [...this.newlyConnectedPeers],
       frames: this.frames,
     };
-    this.connectedPeers.clear();
+    this.newlyConnectedPeers.clear();
     this.frames = [];
     return turnInput;
   }
@@ -123,7 +129,7 @@ export class ScheduledNode {
   clear(): void {
     this.isUp = false;
     this.wasPaused = false;
-    this.timesOut = false;
+    this.firesElectionTimer = false;
     this.turnInput = undefined;
     this.pausedUntilMs = 0;
     this.timerMs = Infinity;
@@ -131,7 +137,7 @@ export class ScheduledNode {
     this.turnSeq += 1;
     this.frames = [];
     this.requests = [];
-    this.connectedPeers.clear();
+    this.newlyConnectedPeers.clear();
     this.pendingRequestIds.clear();
     this.observation = undefined;
   }
@@ -140,15 +146,15 @@ export class ScheduledNode {
 /** All nodes of a run. Some join and leave during the run. */
 export class ScheduledNodes {
   readonly #seed: string;
-  readonly #earlierBoots: number;
+  readonly #bootIdOffset: number;
   /** Removed nodes stay in this map, so that the boot id of a node keeps growing if the node is added again. */
   readonly #nodesById: Map<NodeId, ScheduledNode> = new Map();
   currentNodes: readonly ScheduledNode[] = [];
 
-  /** @param earlierBoots an upper bound on the number of earlier starts on the same disks */
-  constructor(seed: string, earlierBoots: number) {
+  /** @param bootIdOffset boot ids begin above this value, so that they exceed those of earlier runs on the same disks */
+  constructor(seed: string, bootIdOffset: number) {
     this.#seed = seed;
-    this.#earlierBoots = earlierBoots;
+    this.#bootIdOffset = bootIdOffset;
   }
 
   /** Returns a node, even if it was removed. */
@@ -164,7 +170,7 @@ export class ScheduledNodes {
     assert(!this.currentNodes.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
     const node = this.#nodesById.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
-    node.bootId = Math.max(node.bootId, this.#earlierBoots);
+    node.bootId = Math.max(node.bootId, this.#bootIdOffset);
     this.#nodesById.set(id, node);
     this.currentNodes = [...this.currentNodes, node];
   }

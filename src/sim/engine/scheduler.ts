@@ -14,12 +14,12 @@ import type { CrashMode } from './disk.ts';
 import { EventQueue } from './event-queue.ts';
 import {
   type RunResult,
-  type DiskState,
+  type DiskFaultSettings,
   HEALTHY_DISK,
   type HostCall,
   type HostResult,
   type NodeHost,
-  type NodePlan,
+  type SimNodeSettings,
 } from './host.ts';
 import { MessageControl } from './message-control.ts';
 import { type LinkQuality, Network } from './network.ts';
@@ -50,7 +50,7 @@ type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 type Event =
   | FrameInFlight
   | { readonly kind: 'turn'; readonly node: ScheduledNode; readonly turnSeq: number }
-  | { readonly kind: 'call' | 'alarm'; readonly run: () => void; readonly isCancelled?: () => boolean };
+  | { readonly kind: 'call' | 'externalTimer'; readonly run: () => void; readonly isCancelled?: () => boolean };
 
 function isCancelled(event: Event): boolean {
   if (event.kind === 'turn') return event.turnSeq !== event.node.turnSeq;
@@ -67,9 +67,9 @@ interface PendingRequest extends QueuedRequest {
 }
 
 /** More turns than this at one instant, without a new request, indicate an endless loop. */
-const TURNS_AT_ONE_TIME_MAX = 10_000;
+const TURNS_PER_INSTANT_MAX = 10_000;
 /** This margin is added to deadlines, so that rounding never starts a turn too early. */
-const ROUNDING_MS = 1e-6;
+const ROUNDING_MARGIN_MS = 1e-6;
 /** Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their number. */
 const LOST_FRAME_MS = 5;
 const LOST_FRAMES_MAX = 40;
@@ -82,8 +82,8 @@ export class Scheduler {
   /** The number of events so far that had an effect. */
   eventCount = 0;
   /**
-   * The number of events taken from the queue so far, including those without an effect. Timers set with {@link setAlarm} do not
-   * count, because two runs that are otherwise identical may set different ones.
+   * The number of events taken from the queue so far, including those without an effect. Timers set with {@link setExternalTimer}
+   * do not count, because two runs that are otherwise identical may set different timers.
    */
   stepCount = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
@@ -98,8 +98,8 @@ export class Scheduler {
     },
   });
   readonly #nodes: ScheduledNodes;
-  readonly #plan: Omit<NodePlan, 'id'>;
-  readonly #getRaftOverrides: ((id: NodeId) => NodePlan['raft']) | undefined;
+  readonly #plan: Omit<SimNodeSettings, 'id'>;
+  readonly #getRaftOverrides: ((id: NodeId) => SimNodeSettings['raft']) | undefined;
   readonly #timing: NodeTiming;
   readonly #host: NodeHost;
   readonly #observer: SchedulerObserver;
@@ -114,22 +114,22 @@ export class Scheduler {
   /** The constructor does not start any node. The caller is responsible for closing the host. */
   constructor(options: {
     readonly nodes: readonly NodeId[];
-    readonly plan: Omit<NodePlan, 'id'>;
+    readonly plan: Omit<SimNodeSettings, 'id'>;
     /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
     readonly nodeSeed?: string;
     /** Returns the Raft settings in which a node differs from the plan. By default all nodes are alike. */
-    readonly getRaftOverrides?: (id: NodeId) => NodePlan['raft'];
+    readonly getRaftOverrides?: (id: NodeId) => SimNodeSettings['raft'];
     readonly timing: NodeTiming;
     readonly quality: LinkQuality;
     readonly host: NodeHost;
     readonly observer: SchedulerObserver;
     readonly trace?: ((line: string) => void) | undefined;
-    /** An upper bound on the number of earlier starts on the same disks. Default 0. */
-    readonly earlierBoots?: number;
+    /** Boot ids begin above this value, so that they exceed those of earlier runs on the same disks. Default: 0. */
+    readonly bootIdOffset?: number;
   }) {
     const { nodes, plan, quality } = options;
     const { seed } = plan;
-    this.#nodes = new ScheduledNodes(seed, options.earlierBoots ?? 0);
+    this.#nodes = new ScheduledNodes(seed, options.bootIdOffset ?? 0);
     this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
     this.#getRaftOverrides = options.getRaftOverrides;
     this.#timing = options.timing;
@@ -193,12 +193,12 @@ export class Scheduler {
   }
 
   /**
-   * Sets an alarm, which is a timer for code that is not part of the run, such as a client. It has nothing to do with the alarms
-   * of etcd. An alarm fires before all other events at the same time, and does not change the run.
+   * Sets a timer for code outside the simulated cluster, such as a client. The timer fires before all other events at the same
+   * time. It consumes no random numbers and does not count as a step, so setting it does not change the run.
    */
-  setAlarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
+  setExternalTimer(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
-    this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run, isCancelled: isStopped });
+    this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'externalTimer', run, isCancelled: isStopped });
   }
 
   /** Runs events up to `untilMs`, or until `isDone` returns true after an event. Returns the last result of `isDone`. */
@@ -269,7 +269,7 @@ export class Scheduler {
       nowMs,
       clockRate: node.clock.rate,
     });
-    this.#trace?.(formatTraceLine(this.nowMs, `n${id}`, `process ${node.bootId} starts`));
+    this.#trace?.(formatTraceLine(this.nowMs, `n${id}`, `starts with boot id ${node.bootId}`));
     if (result.kind === 'up') {
       node.isUp = true;
       node.busyUntilMs = this.nowMs;
@@ -279,7 +279,7 @@ export class Scheduler {
     return node.isUp;
   }
 
-  #buildPlan({ id, joinedLater }: ScheduledNode): NodePlan {
+  #buildPlan({ id, joinedLater }: ScheduledNode): SimNodeSettings {
     const { voters, raft } = this.#plan;
     const isInitialMember = voters.includes(id) && !joinedLater;
     return {
@@ -301,8 +301,8 @@ export class Scheduler {
   }
 
   /**
-   * Ends the process of a node and deletes its data directory. If `isReplaced` is true, the node waits to be added as a member
-   * after its next start.
+   * Ends the process of a node and deletes its data directory. If `isReplaced` is true, the node next starts as a new node that
+   * waits to be added, and not as an initial member.
    */
   wipe(id: NodeId, isReplaced: boolean): void {
     this.node(id).joinedLater ||= isReplaced;
@@ -317,14 +317,14 @@ export class Scheduler {
     return result.description;
   }
 
-  setDisk(id: NodeId, state: DiskState): void {
+  setDiskFaults(id: NodeId, state: DiskFaultSettings): void {
     this.node(id).syncMs = state.syncMs;
     this.#host.call(id, { kind: 'disk', state });
   }
 
   /** Ends all faults of a node's disk. If the node is blocked on a slow sync, that sync completes at once. */
   healDisk(id: NodeId): void {
-    this.setDisk(id, HEALTHY_DISK);
+    this.setDiskFaults(id, HEALTHY_DISK);
     const node = this.node(id);
     node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
     for (const batch of node.delayedBatches) this.#sendBatch(node, batch);
@@ -339,10 +339,10 @@ export class Scheduler {
   }
 
   /**
-   * Pauses a node in the middle of a turn, like a garbage collection. The node has already read its clock, so it continues with a
-   * stale time. Requests that arrive meanwhile are still part of that turn, as `Node.turn` allows.
+   * Pauses a node in the middle of a turn, as a garbage collection would. The node has already read its clock, so it continues
+   * with a stale time. Requests that arrive during the pause are still handled in that turn (see `Node.turn`).
    */
-  stall(id: NodeId, durationMs: number): void {
+  pauseMidTurn(id: NodeId, durationMs: number): void {
     const node = this.node(id);
     if (!node.isUp || node.computeNextTurnMs(this.nowMs) === Infinity) return;
     if (node.busyUntilMs > this.nowMs || node.pausedUntilMs > this.nowMs) return this.pause(id, durationMs);
@@ -361,7 +361,7 @@ export class Scheduler {
   /** Fires the election timer of a running node at once, or as soon as the node has finished its current turn. */
   fireElectionTimer(id: NodeId): void {
     const node = this.node(id);
-    node.timesOut = true;
+    node.firesElectionTimer = true;
     this.#runTurn(node, (node.turnSeq += 1));
   }
 
@@ -393,8 +393,8 @@ export class Scheduler {
 
   #connect(one: ScheduledNode, other: ScheduledNode): void {
     if (this.#timing.dropsFramesOnRestart) this.#disconnect(one, other);
-    one.connectedPeers.add(other.id);
-    other.connectedPeers.add(one.id);
+    one.newlyConnectedPeers.add(other.id);
+    other.newlyConnectedPeers.add(one.id);
     this.#scheduleTurn(one);
     this.#scheduleTurn(other);
   }
@@ -412,11 +412,11 @@ export class Scheduler {
     const event = defined(this.#queue.pop(), 'event');
     if (atMs > this.nowMs) this.#turnsAtThisInstant = 0;
     this.nowMs = Math.max(this.nowMs, atMs);
-    if (event.kind !== 'alarm') this.stepCount += 1;
+    if (event.kind !== 'externalTimer') this.stepCount += 1;
     if (event.kind === 'frame') this.#handleFrameArrival(event);
     else if (event.kind === 'turn') this.#runTurn(event.node, event.turnSeq);
     else event.run();
-    if (event.kind !== 'alarm') this.#observer.onStep?.();
+    if (event.kind !== 'externalTimer') this.#observer.onStep?.();
   }
 
   /** Counts an event and adds it to the hash. `kind` is an arbitrary number that distinguishes the callers. */
@@ -473,14 +473,15 @@ export class Scheduler {
   #runTurn(node: ScheduledNode, turnSeq: number): void {
     if (turnSeq !== node.turnSeq || !node.isUp) return;
     this.#turnsAtThisInstant += 1;
-    assert(this.#turnsAtThisInstant < TURNS_AT_ONE_TIME_MAX, 'Too many turns at one moment: time does not advance');
+    assert(this.#turnsAtThisInstant < TURNS_PER_INSTANT_MAX, 'Too many turns at one moment: time does not advance');
     node.queuedTurnMs = Infinity;
     if (node.computeNextTurnMs(this.nowMs) > this.nowMs) return this.#scheduleTurn(node);
     this.#countEvent(3, node.id);
     const isTimersOnly = node.wasPaused && this.#timing.runsTimersFirst && node.hasInput;
     node.wasPaused = false;
     const call = isTimersOnly ? this.#buildTimersOnlyTurn(node) : this.#buildFullTurn(node);
-    if (isTimersOnly) this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'wakes up, timers first'));
+    if (isTimersOnly)
+      this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'resumes and runs its timers before reading its input'));
     for (const peer of call.connectedPeers)
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
     this.#finishTurn(node, this.#host.call(node.id, call));
@@ -495,11 +496,11 @@ export class Scheduler {
   #buildFullTurn(node: ScheduledNode): Turn {
     const { nowMs, connectedPeers, frames } = node.turnInput ?? node.takeInput(this.nowMs);
     node.turnInput = undefined;
-    const { requests, timesOut } = node;
+    const { requests, firesElectionTimer } = node;
     node.requests = [];
-    node.timesOut = false;
+    node.firesElectionTimer = false;
     const stalledMs = node.clock.read(this.nowMs) - nowMs;
-    const input = { connectedPeers, frames, requests, timesOut };
+    const input = { connectedPeers, frames, requests, firesElectionTimer };
     return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, hasAllInput: true, ...input };
   }
 
@@ -520,7 +521,7 @@ export class Scheduler {
     node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.fraction() * turnJitterMs + result.diskMs;
-    node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS, this.nowMs + TIMER_MS_MIN);
+    node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MARGIN_MS, this.nowMs + TIMER_MS_MIN);
     this.#scheduleTurn(node);
     this.#observer.onTurnFinished(node.id, result);
   }
@@ -542,7 +543,7 @@ export class Scheduler {
   #send(from: NodeId, to: NodeId, originalBytes: Uint8Array): void {
     // A client may add a member with an id for which no simulated node exists.
     if (!this.network.has(to)) return;
-    const bytes = this.messages.isIdle ? originalBytes : this.#filterFrame(from, to, originalBytes);
+    const bytes = this.messages.isPassThrough ? originalBytes : this.#filterFrame(from, to, originalBytes);
     if (bytes.length === 0) return;
     const { frameNumber, arrivals } = this.network.send(from, to, bytes, this.nowMs);
     for (const arrival of arrivals)

@@ -1,6 +1,4 @@
-/**
- * Parses the syntax that the demo's prompt and all scripts share: nodes, groups and message selectors.
- */
+/** Parses node ids, partition groups and message selectors. The demo's command prompt and all scripts share this syntax. */
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
@@ -8,7 +6,7 @@ import type { MessageFilter, MatchSelection } from './message-control.ts';
 import type { InFlightMessage } from './in-flight-message.ts';
 
 /** Groups of nodes that cannot reach each other. */
-export type Groups = readonly (readonly NodeId[])[];
+export type PartitionGroups = readonly (readonly NodeId[])[];
 
 /** Selects the messages that are on one of these links and of one of these kinds. An empty list matches everything. */
 export interface Selector {
@@ -53,7 +51,7 @@ const MESSAGE_KIND_NAMES: Readonly<Record<MessageKindName, true>> = {
   corruptionCheck: true,
 };
 
-/** Thrown when an `expect` does not hold, or when a `run until` times out. */
+/** Thrown when a script's `expect` command fails, or when its `run until` command times out. */
 export class ExpectationFailure extends Error {
   override readonly name = 'ExpectationFailure';
 }
@@ -139,7 +137,7 @@ export function parseNodeId(text: string): NodeId | undefined {
 }
 
 /** Parses `n1 n2 | n3`, and returns undefined unless the text is a list of disjoint groups. */
-export function parseGroups(text: string): Groups | undefined {
+export function parseGroups(text: string): PartitionGroups | undefined {
   const groups = text.split('|').map((group) => group.trim().split(/\s+/).map(parseNodeId));
   const ids = groups.flat();
   if (ids.includes(undefined) || new Set(ids).size < ids.length) return undefined;

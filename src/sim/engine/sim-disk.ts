@@ -11,7 +11,7 @@ import {
   type SyncListener,
   type Fault,
 } from './disk.ts';
-import { type DiskState, HEALTHY_DISK, type HostCall } from './host.ts';
+import { type DiskFaultSettings, HEALTHY_DISK, type HostCall } from './host.ts';
 
 export const DATA_DIRECTORY = 'data';
 
@@ -38,7 +38,7 @@ export class SimDisk {
   readonly #random: Random;
   /** The copy that a `copy` call has saved for a later `swap`. */
   #copy: CrashFileSystem | undefined;
-  #state: DiskState = HEALTHY_DISK;
+  #faultSettings: DiskFaultSettings = HEALTHY_DISK;
   #capacityBytes = Infinity;
   #callCount = 0;
 
@@ -47,12 +47,12 @@ export class SimDisk {
    * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in memory
    */
   constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
-    const { seed, mirror: mirrorDirectory } = options;
+    const { seed, mirror: mirror } = options;
     this.#random = new Random(seed);
-    this.#mirror = mirrorDirectory;
-    const image = mirrorDirectory?.load();
+    this.#mirror = mirror;
+    const image = mirror?.load();
     this.fs = new CrashFileSystem(image === undefined ? {} : { image });
-    mirrorDirectory?.attach(this.fs.image.root);
+    mirror?.attach(this.fs.image.root);
     this.#configureFileSystem();
   }
 
@@ -63,16 +63,16 @@ export class SimDisk {
         this.losePower(call.mode);
         return 'lost power';
       case 'wipe':
-        this.#state = HEALTHY_DISK;
+        this.#faultSettings = HEALTHY_DISK;
         this.#capacityBytes = Infinity;
         this.#replaceFileSystem(new CrashFileSystem());
         return 'was wiped';
       case 'disk':
-        this.#state = call.state;
+        this.#faultSettings = call.state;
         this.#callCount = 0;
         this.#capacityBytes = this.fs.usedBytes + call.state.freeBytes;
         this.#configureFileSystem();
-        return 'the disk is changed';
+        return 'set the disk faults';
       case 'damage': {
         this.fs.intercept = undefined;
         const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.method];
@@ -82,13 +82,13 @@ export class SimDisk {
       }
       case 'copy':
         this.#copy = this.fs.copy();
-        return 'a copy is set aside';
+        return 'saved a copy of the disk';
       case 'swap': {
-        const copy = defined(this.#copy, 'a copy that was set aside');
+        const copy = defined(this.#copy, 'saved copy of the disk');
         this.#copy = this.fs;
         this.#copy.listener = undefined;
         this.#replaceFileSystem(copy);
-        return 'the copy is in the place of the disk';
+        return 'swapped the disk with its saved copy';
       }
       default:
         return unreachable(call);
@@ -108,7 +108,7 @@ export class SimDisk {
 
   /** Applies the capacity and the faults to the current file system. */
   #configureFileSystem(): void {
-    const { faults, syncMs, ignoresSyncs, isOutOfDescriptors } = this.#state;
+    const { faults, syncMs, ignoresSyncs, isOutOfDescriptors } = this.#faultSettings;
     this.fs.listener = this.#mirror;
     this.fs.capacityBytes = this.#capacityBytes;
     if (faults.length === 0 && syncMs === 0 && !ignoresSyncs && !isOutOfDescriptors) {
@@ -123,14 +123,17 @@ export class SimDisk {
       if (needsDescriptor && this.fs.openFileCount >= filesMax) return { kind: 'error', errno: 'EMFILE' };
       const isSync = kind === 'sync' || kind === 'syncDirectory';
       if (isSync) this.busyMs += syncMs;
-      if (isSync && ignoresSyncs) return { kind: 'lie' };
-      const dueFault = this.#state.faults.find((fault) =>
+      if (isSync && ignoresSyncs) return { kind: 'ignoreSync' };
+      const dueFault = this.#faultSettings.faults.find((fault) =>
         fault.kind === undefined
           ? fault.atCall === this.#callCount
           : fault.kind === kind && fault.atCall <= this.#callCount,
       );
       if (dueFault === undefined) return undefined;
-      this.#state = { ...this.#state, faults: this.#state.faults.filter((fault) => fault !== dueFault) };
+      this.#faultSettings = {
+        ...this.#faultSettings,
+        faults: this.#faultSettings.faults.filter((fault) => fault !== dueFault),
+      };
       return dueFault.fault;
     };
   }

@@ -1,6 +1,6 @@
 /**
- * A simulated node, which is the real `Node` on a simulated disk that survives its crashes. It executes the calls of the
- * scheduler, and returns all output of the node.
+ * A simulated node: the real `Node` class, running on a simulated disk that survives crashes. It executes the scheduler's calls
+ * and returns everything that the node outputs.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionAlarmError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
@@ -64,7 +64,7 @@ export class SimNode {
   }
 
   /** All keys and values of the running node as one string, for comparing stores. */
-  get keyValues(): string {
+  get keyValueDump(): string {
     const { engine } = defined(this.#store, 'store');
     const versions = [...engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)];
     return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
@@ -166,7 +166,7 @@ export class SimNode {
   #runTurn(turn: TurnCall): void {
     const node = defined(this.#node, 'running node');
     this.#clock = turn;
-    if (turn.timesOut === true) node.fireElectionTimer(turn.nowMs);
+    if (turn.firesElectionTimer === true) node.fireElectionTimer(turn.nowMs);
     for (const peer of turn.connectedPeers) node.onConnected(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES_CODEC.decode(bytes));
     for (const { id, request, options } of turn.requests) {
@@ -238,6 +238,6 @@ function classifyFailure(error: unknown): DownCause {
 }
 
 function describeFailure(error: unknown): string {
-  if (error instanceof AssertionError) return `broke an assertion: ${error.message}`;
+  if (error instanceof AssertionError) return `failed an assertion: ${error.message}`;
   return getErrorMessage(error);
 }

@@ -12,11 +12,11 @@ export function formatTraceLine(atMs: number, source: string, text: string): str
 
 /** Describes the events, the new state of the log, and the replies of a turn or a start. */
 export function describeResult(result: RunResult): readonly string[] {
-  const responses = result.replies.map(({ id, reply }) => `answers #${id}: ${formatMessage(reply)}`);
+  const responses = result.replies.map(({ id, reply }) => `replies to #${id}: ${formatMessage(reply)}`);
   if (result.kind === 'down') return [...responses, `is down: ${result.reason}`];
   const { events, observation } = result;
   const { role, term, commit, last } = observation.raft;
-  const log = `${role} of term ${term} has its log up to ${last.index}@${last.term}, committed ${commit}`;
+  const log = `${role} in term ${term}, last entry ${last.index}@${last.term}, commit index ${commit}`;
   const hasLogChanged = observation.truncatedAfter !== undefined || observation.appendedEntries.length > 0;
   return [...events.map(({ text }) => text), ...(hasLogChanged ? [log] : []), ...responses];
 }

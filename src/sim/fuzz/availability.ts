@@ -46,8 +46,8 @@ export class TrafficMeter {
   }
 
   /**
-   * Throws if the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages. An entry needs an append, an
-   * acknowledgement and a commit index for each peer. A read needs a round of heartbeats.
+   * Throws if the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages. For each peer, an entry needs an
+   * append, an acknowledgement and an update of the commit index. A read needs a round of heartbeats.
    */
   check(nowMs: number): void {
     const durationMs = nowMs - this.#startMs;

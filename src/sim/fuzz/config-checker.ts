@@ -47,8 +47,8 @@ export class ConfigChecker {
       previous.raft.configIndex !== raft.configIndex ||
       observation.truncatedAfter !== undefined;
     if (isNew) {
-      this.#comparePosition(raft, hash);
-      if (previous !== undefined) this.#compareWithPrevious(observation, previous, commit);
+      this.#checkSameConfigAtPosition(raft, hash);
+      if (previous !== undefined) this.#checkTransition(observation, previous, commit);
     }
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
       this.leaderConfig = { term: raft.term, config: raft.config };
@@ -63,7 +63,7 @@ export class ConfigChecker {
   }
 
   /** Checks that equal logs have the same configuration at the same position. */
-  #comparePosition({ id, config, configIndex }: RaftStatus, hash: number | undefined): void {
+  #checkSameConfigAtPosition({ id, config, configIndex }: RaftStatus, hash: number | undefined): void {
     if (hash === undefined || configIndex === 0) return;
     const position = `${configIndex}/${hash}`;
     const text = formatConfig(config);
@@ -72,11 +72,11 @@ export class ConfigChecker {
     else if (knownText !== text)
       fail(
         'configuration safety',
-        `n${id} has the members ${text} at index ${configIndex}, but another node with the same log has ${knownText}`,
+        `n${id} has the configuration ${text} at index ${configIndex}, but another node with the same log has ${knownText}`,
       );
   }
 
-  #compareWithPrevious(observation: Observation, previous: Observation, commit: LogIndex): void {
+  #checkTransition(observation: Observation, previous: Observation, commit: LogIndex): void {
     const current = observation.raft;
     const before = previous.raft;
     if (current.configIndex <= before.configIndex || !isConfigStillInLog(previous, observation)) return;
@@ -91,7 +91,7 @@ export class ConfigChecker {
     if (!isSameLeader || !isDirectSuccessor || canFollow(before.config, current.config)) return;
     fail(
       'configuration safety',
-      `n${current.id} goes from the members ${formatConfig(before.config)} to ${formatConfig(current.config)} at ${current.configIndex}`,
+      `n${current.id} changed its configuration from ${formatConfig(before.config)} to ${formatConfig(current.config)} at index ${current.configIndex}`,
     );
   }
 }

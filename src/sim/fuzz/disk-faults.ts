@@ -1,24 +1,23 @@
 /**
- * Injects disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
+ * Injects disk faults: failed calls, full and slow disks, disks that ignore syncs, bit rot, and wiped disks.
  *
- * Faults that destroy data affect at most a minority of the disks, and a run has either lost data or corrupt data, but not both,
- * because no cluster can survive more.
+ * So that the cluster can survive them, faults that destroy data affect at most a minority of the disks. For the same reason, a
+ * run either loses data or corrupts data, but never does both.
  *
- * One such fault is a lying disk, which acknowledges syncs without writing, and then loses power. Its node has lost votes and
- * acknowledged entries without noticing, so the node could be part of a majority that lacks an acknowledged write. Therefore the
- * node is restarted in isolation from the others, only to check that it either starts or cleanly refuses to start. Then its disk
- * is wiped.
+ * A "lying" disk acknowledges syncs without writing. When it loses power, its node loses votes and acknowledged entries without
+ * noticing, and could become part of a majority that lacks an acknowledged write. The node is therefore restarted in isolation,
+ * only to check that it either starts or cleanly refuses to start. Then its disk is wiped.
  */
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { CrashMode, DiskFault, Errno } from '../engine/disk.ts';
 import type { FaultSchedule } from './fault-schedule.ts';
 import { generateDuration } from './generate.ts';
-import { type DiskState, HEALTHY_DISK, type Observation } from '../engine/host.ts';
+import { type DiskFaultSettings, HEALTHY_DISK, type Observation } from '../engine/host.ts';
 import type { InjectFault, FaultTarget } from './target.ts';
 
-/** An injected fault hits one of the next `CALLS_AHEAD` disk calls. */
-const CALLS_AHEAD = 60;
+/** An injected fault hits one of the next `FAULT_WINDOW_CALLS` disk calls. */
+const FAULT_WINDOW_CALLS = 60;
 
 type DataLossFault = 'wipe' | 'bitRot' | 'corruptLog' | 'ignoredSyncs';
 type TransientFault =
@@ -52,7 +51,7 @@ export class DiskFaults {
   readonly #repairableNodes: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
   readonly #lyingDisks: Map<NodeId, Random> = new Map();
-  /** Nodes that run partitioned because their disk ignored syncs and then lost power. */
+  /** Nodes that are partitioned from the others because their disk ignored syncs and then lost power. */
   readonly #isolatedNodes: Set<NodeId> = new Set();
 
   constructor(target: FaultTarget, schedule: FaultSchedule) {
@@ -108,7 +107,7 @@ export class DiskFaults {
         const durationMs = generateDuration(plan, random);
         if (!this.#tryMarkDamaged(id, 'lost')) return undefined;
         this.#lyingDisks.set(id, random);
-        scheduler.setDisk(id, { ...HEALTHY_DISK, ignoresSyncs: true });
+        scheduler.setDiskFaults(id, { ...HEALTHY_DISK, ignoresSyncs: true });
         this.#schedule.after(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
         return `let the disk of n${id} ignore syncs for ${Math.round(durationMs)} ms, and cut its power`;
       },
@@ -119,28 +118,28 @@ export class DiskFaults {
   #createTransientFaults(): Readonly<Record<TransientFault, InjectFault>> {
     const { plan, scheduler } = this.#target;
     const scheduleFault = (id: NodeId, fault: DiskFault): void =>
-      scheduler.setDisk(id, { ...HEALTHY_DISK, faults: [fault] });
+      scheduler.setDiskFaults(id, { ...HEALTHY_DISK, faults: [fault] });
     const defineDiskFault =
       (inject: (id: NodeId, options: FaultOptions, random: Random) => string): InjectFault =>
       (id, random) => {
         const durationMs = generateDuration(plan, random);
         if (this.#hasLyingDisk(id)) return undefined;
-        const atCall = random.int(1, CALLS_AHEAD);
+        const atCall = random.int(1, FAULT_WINDOW_CALLS);
         return inject(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
     return {
       powerCutInDiskCall: defineDiskFault((id, { atCall }) => {
         scheduleFault(id, { atCall, fault: { kind: 'powerCut' } });
-        return `cut the power of n${id} in its ${atCall}. call to the disk`;
+        return `cut the power of n${id} during disk call ${atCall}`;
       }),
       powerCutAfterSend: defineDiskFault((id, _, random) => {
         // A node sends the messages of a turn before it syncs.
         scheduleFault(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
-        return `cut the power of n${id} in a sync, with its messages sent`;
+        return `cut the power of n${id} during a sync, after it has sent its messages`;
       }),
       ioError: defineDiskFault((id, { atCall, errno }) => {
         scheduleFault(id, { atCall, fault: { kind: 'error', errno } });
-        return `fail the ${atCall}. disk call of n${id} with ${errno}`;
+        return `fail disk call ${atCall} of n${id} with ${errno}`;
       }),
       shortWrite: defineDiskFault((id, { atCall, errno }, random) => {
         scheduleFault(id, {
@@ -152,7 +151,7 @@ export class DiskFaults {
       }),
       dropPages: defineDiskFault((id, { atCall, errno }) => {
         scheduleFault(id, { atCall, kind: 'sync', fault: { kind: 'dropPages', errno } });
-        return `fail a sync of n${id} and forget what it should have written`;
+        return `fail a sync of n${id} and drop the unwritten pages`;
       }),
       fullDisk: defineDiskFault((id, { durationMs }, random) => this.#fillDisk(id, durationMs, random)),
       /** All disks fill up at once, as if the nodes shared one disk. */
@@ -162,25 +161,40 @@ export class DiskFaults {
         return ids.map((id) => this.#fillDisk(id, durationMs, random)).join(', ');
       },
       noDescriptors: defineDiskFault((id, { durationMs }) =>
-        this.#limitDisk(id, { isOutOfDescriptors: true }, durationMs, `let n${id} open no file`),
+        this.#applyTemporaryFault(
+          id,
+          { isOutOfDescriptors: true },
+          durationMs,
+          `exhaust the file descriptors of n${id}`,
+        ),
       ),
       slowDisk: defineDiskFault((id, { durationMs }, random) => {
         const syncMs = random.fraction() * random.fraction() * plan.electionMs * 4;
-        return this.#limitDisk(id, { syncMs }, durationMs, `let each sync of n${id} take ${syncMs.toFixed(1)} ms`);
+        return this.#applyTemporaryFault(
+          id,
+          { syncMs },
+          durationMs,
+          `let each sync of n${id} take ${syncMs.toFixed(1)} ms`,
+        );
       }),
     };
   }
 
   #fillDisk(id: NodeId, durationMs: number, random: Random): string {
     const freeBytes = random.int(0, 4000);
-    return this.#limitDisk(id, { freeBytes }, durationMs, `leave ${freeBytes} bytes on the disk of n${id}`);
+    return this.#applyTemporaryFault(
+      id,
+      { freeBytes },
+      durationMs,
+      `leave ${freeBytes} bytes free on the disk of n${id}`,
+    );
   }
 
-  #limitDisk(id: NodeId, state: Partial<DiskState>, durationMs: number, description: string): string {
+  #applyTemporaryFault(id: NodeId, state: Partial<DiskFaultSettings>, durationMs: number, description: string): string {
     const { scheduler } = this.#target;
-    scheduler.setDisk(id, { ...HEALTHY_DISK, ...state });
+    scheduler.setDiskFaults(id, { ...HEALTHY_DISK, ...state });
     this.#schedule.after(durationMs, () => {
-      if (!this.#lyingDisks.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
+      if (!this.#lyingDisks.has(id)) scheduler.setDiskFaults(id, HEALTHY_DISK);
     });
     return `${description} for ${Math.round(durationMs)} ms`;
   }
@@ -193,7 +207,8 @@ export class DiskFaults {
   #tryMarkDamaged(id: NodeId, kind: 'lost' | 'corrupt'): boolean {
     const { nodes, hasWarmUp } = this.#target.plan;
     const isOverBudget = this.damagedNodes.size + 1 > Math.floor((nodes.length - 1) / 2);
-    // Before the first handshakes, peers would not notice that a node has lost its directory.
+    // Without a warm-up phase, the nodes may not have exchanged handshakes yet. Peers would then not notice that a node has lost
+    // its data directory.
     const wouldGoUnnoticed = kind === 'lost' && !hasWarmUp;
     if (isOverBudget || wouldGoUnnoticed || this.damagedNodes.has(id)) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
@@ -213,7 +228,7 @@ export class DiskFaults {
       scheduler.network.cut(other, id);
       scheduler.network.reset(id, other);
     }
-    scheduler.setDisk(id, HEALTHY_DISK);
+    scheduler.setDiskFaults(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
     supervisor.scheduleRestart(id);
     this.#schedule.after(plan.electionMs * (2 + 4 * random.fraction()), () => this.#replaceDisk(id, others));

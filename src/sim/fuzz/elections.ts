@@ -1,6 +1,6 @@
 /**
- * Checks the elections of a run, independently of the Raft core. Each node votes once per term, and each term has at most one
- * leader, which a majority has elected.
+ * Checks the elections of a run, without using code of the Raft core. Each node votes at most once per term. Each term has at
+ * most one leader, and a majority must have voted for that leader.
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
 import { type VoterConfig, isQuorum } from './config-checker.ts';
@@ -15,7 +15,7 @@ interface Vote {
 
 export class ElectionChecker {
   readonly #votes: Map<Term, Vote[]> = new Map();
-  /** The leader of each term, with its boot id. */
+  /** The leader of each term, as text such as `n1, boot 2`. The boot id distinguishes a node before and after a restart. */
   readonly #leaders: Map<Term, string> = new Map();
 
   /** Records a vote, including a candidate's vote for itself. */
@@ -31,7 +31,7 @@ export class ElectionChecker {
   /**
    * Checks a node that has become leader.
    *
-   * @param configs the configurations that may have been in effect at its election
+   * @param configs the configurations that may have been in effect when the node was elected
    */
   checkWinner(
     { id, bootId: winnerBootId }: { readonly id: NodeId; readonly bootId: number },

@@ -1,6 +1,6 @@
 /**
- * Checks that keys with a time to live do not expire early. These keys are separate from those of the workload, and are renewed
- * at random times.
+ * Checks that keys with a time to live do not expire early. The checker writes its own keys, which the other simulated clients do
+ * not use, and renews them at random times.
  */
 import type { Random } from '../../lib/random.ts';
 import { type Put, encodeSingleKeyLeaseTtl, createPut } from '../../kv/operation.ts';
@@ -9,8 +9,8 @@ import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 import type { WorkloadOptions } from './workload.ts';
 
-/** The number of keys that are renewed and read. Older keys are no longer tracked. */
-const KEYS_MAX = 20;
+/** The maximum number of keys that are renewed and read. Beyond this number, the oldest key is no longer tracked. */
+const TRACKED_KEYS_MAX = 20;
 
 interface ExpiringKey {
   readonly key: string;
@@ -51,7 +51,7 @@ export class ExpiringKeys {
     this.deadlineMs = nowMs + random.int(50, 400);
     const node = runningNodes[random.int(0, Math.max(0, runningNodes.length - 1))];
     if (node === undefined) return;
-    const trackedKey = this.#keys[random.int(0, KEYS_MAX)];
+    const trackedKey = this.#keys[random.int(0, TRACKED_KEYS_MAX)];
     if (trackedKey === undefined) this.#createKey(node);
     else if (random.chance(0.4)) this.#put(node, trackedKey, true);
     else this.#read(node, trackedKey);
@@ -76,7 +76,7 @@ export class ExpiringKeys {
         expiringKey.earliestExpiryMs,
         sentMs + expiringKey.ttlMs / (1 + this.#options.clockSpread),
       );
-      if (!isRenewal && this.#keys.push(expiringKey) > KEYS_MAX) this.#keys.shift();
+      if (!isRenewal && this.#keys.push(expiringKey) > TRACKED_KEYS_MAX) this.#keys.shift();
     };
     this.#options.send(node, createWriteRequest(put), onResponse, { forward: true, retryInNodeSession: true });
   }

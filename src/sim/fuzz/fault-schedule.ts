@@ -1,7 +1,8 @@
-/** Schedules and records the faults of a run, and ends all of them before the cluster has to recover. */
+/** Schedules and records the faults of a run. Fault injection is stopped before the recovery of the cluster is checked. */
 
-/** A planned fault. Its details are generated when it happens, from a random stream of its own. */
+/** A planned fault. Its details are generated when it is injected, by a random number generator that only this fault uses. */
 export interface PlannedFault<K extends string> {
+  /** The sequence number of the fault within the run, starting at 1. */
   readonly number: number;
   readonly atMs: number;
   readonly kind: K;
@@ -9,7 +10,7 @@ export interface PlannedFault<K extends string> {
 
 /** A fault that was injected. Membership changes count as faults, too. */
 export interface InjectedFault {
-  /** The number of the fault within the run. `RunOptions.omit` refers to faults by this number. */
+  /** The sequence number of the fault within the run. `RunOptions.omit` refers to faults by this number. */
   readonly number: number;
   readonly atMs: number;
   /** A description, such as `cut n1 from n2 n3`. */
@@ -19,11 +20,11 @@ export interface InjectedFault {
 export class FaultSchedule {
   readonly injectedFaults: InjectedFault[] = [];
   readonly #counts: Map<string, number> = new Map();
-  readonly #time: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown };
+  readonly #timeline: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown };
   hasEnded = false;
 
-  constructor(time: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown }) {
-    this.#time = time;
+  constructor(timeline: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown }) {
+    this.#timeline = timeline;
   }
 
   /** The number of injected faults of each kind. */
@@ -47,7 +48,7 @@ export class FaultSchedule {
       this.after(fault.atMs, () => {
         const text = inject(fault);
         if (text === undefined) return;
-        this.injectedFaults.push({ number: fault.number, atMs: this.#time.nowMs, text });
+        this.injectedFaults.push({ number: fault.number, atMs: this.#timeline.nowMs, text });
         this.#counts.set(fault.kind, (this.#counts.get(fault.kind) ?? 0) + 1);
       });
     }
@@ -55,7 +56,7 @@ export class FaultSchedule {
 
   /** Calls `callback` after the delay, unless fault injection has ended by then. */
   after(delayMs: number, callback: () => void): void {
-    this.#time.schedule(delayMs, () => {
+    this.#timeline.schedule(delayMs, () => {
       if (!this.hasEnded) callback();
     });
   }

@@ -1,7 +1,7 @@
 /**
  * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. The
- * generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Such runs reach more states
- * than runs that mix all kinds.
+ * generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Together, such runs reach more
+ * states than runs that each use all kinds.
  */
 import { Random } from '../../lib/random.ts';
 import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
@@ -9,7 +9,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { computeClockSpread } from '../engine/clock.ts';
 import type { PlannedFault } from './fault-schedule.ts';
-import type { NodePlan } from '../engine/host.ts';
+import type { SimNodeSettings } from '../engine/host.ts';
 import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
@@ -56,20 +56,23 @@ export type FaultKind = (typeof FAULT_KINDS)[number];
 export interface RunPlan {
   /** All nodes: the initial voters (`node.voters`) and the spare nodes that may be added later. */
   readonly nodes: readonly NodeId[];
-  readonly node: Omit<NodePlan, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
+  /** The settings that all nodes share. */
+  readonly node: Omit<SimNodeSettings, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
   readonly electionMs: number;
   readonly heartbeatMs: number;
   /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
-  /** The largest deviation of a clock's rate from 1. Leader leases must tolerate this much drift. */
+  /**
+   * The largest deviation of a clock's rate from real time, such as 0.1 for 10 %. Leader leases must tolerate this much drift.
+   */
   readonly clockSpread: number;
   readonly timing: NodeTiming;
   /** The link quality outside the fault phase (`healthyLinks`) and during it (`faultyLinks`). */
   readonly healthyLinks: LinkQuality;
   readonly faultyLinks: LinkQuality;
   /**
-   * Whether a leader is elected before the first fault. Without this warm-up, the nodes may not have completed their handshakes
-   * and would not notice a peer's lost data directory, so no node may be wiped.
+   * Whether a leader is elected before the first fault. Without this warm-up, no data directory may be deleted, because the nodes
+   * may not have exchanged handshakes yet and so could not detect that a peer has lost its data.
    */
   readonly hasWarmUp: boolean;
   readonly faultPhaseMs: number;
@@ -88,8 +91,8 @@ export interface RunPlan {
 }
 
 /**
- * The faults that each profile excludes. No run has both lost disks and membership changes, because the membership determines how
- * many disks may be lost.
+ * The faults that each profile excludes. No run has both disk losses and membership changes, because the number of disks that may
+ * safely be lost depends on the membership.
  */
 const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
@@ -98,7 +101,7 @@ const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly F
   lease: ['members', 'replace', 'wipe', 'ignoredSyncs', 'bitRot'],
   damage: ['members', 'replace', 'wipe', 'ignoredSyncs'],
 };
-/** Faults that occur only in the profiles that list them below. */
+/** Faults that occur only in the profiles that list them in `EXTRA_FAULTS`. */
 const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
   'fullDisks',
   'noDescriptors',
@@ -141,7 +144,7 @@ const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>>
  * The minimum number of operations that the clients complete in a run without faults. In a run with faults, the minimum is
  * roughly half of this.
  */
-const OPERATIONS_MIN = 100;
+const PLANNED_OPERATIONS_MIN = 100;
 const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Generates the plan of a run. Equal seeds give equal plans. */
@@ -174,7 +177,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     nodes: Array.from({ length: size + spareCount }, (_, i) => i + 1),
     node: {
       ...nodeSettings,
-      ...generateStorage(profile, seedName),
+      ...generateStorageSettings(profile, seedName),
       voters: Array.from({ length: size }, (_, i) => i + 1),
       seed: seedName,
       broken,
@@ -192,13 +195,16 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
       dropsFramesOnRestart: random.chance(0.5),
     },
     healthyLinks,
-    faultyLinks: generateLinkFaults(healthyLinks, random, electionMs),
+    faultyLinks: generateFaultyLinkQuality(healthyLinks, random, electionMs),
     hasWarmUp,
     faultPhaseMs,
     clientCount,
     keyCount: random.pick([1, 2, 4, 8, 20]),
-    // The pauses are capped so that even a few clients in a short run complete `OPERATIONS_MIN` operations.
-    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clientCount * faultPhaseMs) / OPERATIONS_MIN),
+    // The pauses are capped so that even a few clients in a short run complete `PLANNED_OPERATIONS_MIN` operations.
+    thinkMsMax: Math.min(
+      random.pick([0.2, 1, 1, 4]) * electionMs,
+      (clientCount * faultPhaseMs) / PLANNED_OPERATIONS_MIN,
+    ),
     hasScans: random.chance(0.2),
     clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
     faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
@@ -213,7 +219,7 @@ export function generateTimeoutOffsets(random: Random, count: number, allZeroCha
   return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
 
-/** Generates the settings of the nodes, including unreasonable ones. */
+/** Generates the settings of the nodes, including extreme values that no operator would choose. */
 function generateNodeSettings(
   profile: NodeProfile,
   random: Random,
@@ -240,13 +246,13 @@ function generateNodeSettings(
   };
 }
 
-type StorageSettings = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'storage'>;
+type StorageSettings = Pick<SimNodeSettings, 'historyRevisions' | 'reserveBytes' | 'storage'>;
 
 /**
- * Generates the storage settings, with LSM trees so small that they flush and compact all the time. The function uses a random
- * stream of its own, so that it does not affect the rest of the plan.
+ * Generates the storage settings. The size limits of the LSM tree are so low that it flushes and compacts constantly. The
+ * function uses a separate random number generator, so that it does not affect the rest of the plan.
  */
-function generateStorage(profile: NodeProfile, seedName: string): StorageSettings {
+function generateStorageSettings(profile: NodeProfile, seedName: string): StorageSettings {
   const random = new Random(`${seedName}/storage`);
   const historyRevisions = random.pick([1, 10, 50, 100_000]);
   const options: LsmOptions = {
@@ -271,7 +277,7 @@ function generateStorage(profile: NodeProfile, seedName: string): StorageSetting
 }
 
 /** Generates the link quality for the fault phase. In most runs, it is worse than `healthyLinks`. */
-function generateLinkFaults(baseQuality: LinkQuality, random: Random, electionMs: number): LinkQuality {
+function generateFaultyLinkQuality(baseQuality: LinkQuality, random: Random, electionMs: number): LinkQuality {
   const generateOrZero = (chance: number, generate: () => number): number => (random.chance(chance) ? generate() : 0);
   if (random.chance(0.3)) return baseQuality;
   return {

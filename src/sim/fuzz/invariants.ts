@@ -1,9 +1,9 @@
 /**
- * Checks the invariants of a cluster after every turn: the properties in Figure 3 of the paper, and the invariants that they
- * depend on. The checker uses only the observed states of the nodes, and tracks them across crashes. The cost of a check depends
- * on how much has changed.
+ * Checks the invariants of a cluster: the properties in Figure 3 of the Raft paper, and the invariants that those properties
+ * depend on. The checks run after every turn, which is one iteration of a node's event loop. The checker uses only the observed
+ * states of the nodes, and tracks them across crashes. To stay fast, it examines only what has changed.
  *
- * The checker throws the first violation, which ends the run.
+ * The checker throws at the first violation, which ends the run.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
@@ -17,24 +17,26 @@ import { fail } from './violation.ts';
 /** No run has this many entries, so a term and an index can be encoded in one safe integer. */
 const INDEX_LIMIT = 2 ** 32;
 
-type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
-type DownResult = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'sentVotes'>;
+type RunningNodeResult = Extract<HostResult, { readonly kind: 'up' }>;
+type StoppedNodeResult = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'sentVotes'>;
 type MonotonicState = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
 
 /** The state of one node, across its restarts. */
 interface TrackedNode {
   readonly id: NodeId;
-  /** How many data directories the node had before this one. With a new directory, it is a new node to Raft. */
+  /** How many data directories the node had before its current one. For Raft, a node with a new directory is a new node. */
   readonly diskGeneration: number;
+  /** Increases with each start of the node. */
   bootId: number;
   /**
-   * Whether the checker must assume that the node has all committed entries. This is so in two cases:
+   * Whether the checker counts the node as having all committed entries, regardless of its observed log. There are two cases:
    *
-   * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more than was observed.
-   * - The disk may have lost entries, so the node abstains from voting and cannot help to elect a candidate that lacks them. The
-   * flag stays set until the restored entries are durable, because a crash before then would make the node abstain again.
+   * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more entries than were observed.
+   * - The disk may have lost entries. The node then abstains from voting, so it cannot help to elect a candidate that lacks those
+   * entries. The flag stays set until the node has received the entries again and made them durable, because it would abstain
+   * again after an earlier crash.
    */
-  isAssumedComplete: boolean;
+  isAssumedToHaveCommittedEntries: boolean;
   readonly log: LogHashes;
   durableIndex: LogIndex;
   /** The last observation of the node since it started. */
@@ -51,12 +53,12 @@ interface CommittedEntry {
   readonly term: Term;
 }
 
-/** Checks one run. Every event must be reported to it, in order. */
+/** Checks the invariants of one run. The caller must report every event of the run, in order. */
 export class InvariantChecker {
   readonly #configs: ConfigChecker;
   readonly #nodes: Map<NodeId, TrackedNode> = new Map();
   readonly #elections: ElectionChecker = new ElectionChecker();
-  /** Maps each (term, index) that any log has ever had to the hash of the log up to that position. */
+  /** Maps each log position (term and index) that has occurred in any log to the hash of the log up to that position. */
   readonly #hashesByPosition: Map<number, number> = new Map([[0, 0]]);
   readonly #committedEntries: Map<LogIndex, CommittedEntry> = new Map();
   #commitIndex: LogIndex = 0;
@@ -85,11 +87,11 @@ export class InvariantChecker {
    *
    * @param isMidTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
    */
-  recordDown(node: NodeId, { cause, reason, sentVotes }: DownResult, isMidTurn: boolean): void {
+  recordDown(node: NodeId, { cause, reason, sentVotes }: StoppedNodeResult, isMidTurn: boolean): void {
     const tracked = this.#getTracked(node);
     for (const { term, candidate } of sentVotes) this.#elections.recordVote(tracked, term, candidate);
     tracked.observation = undefined;
-    tracked.isAssumedComplete ||= isMidTurn;
+    tracked.isAssumedToHaveCommittedEntries ||= isMidTurn;
     if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
   }
 
@@ -100,7 +102,7 @@ export class InvariantChecker {
   }
 
   /** Checks the state of a node after a turn or a start. */
-  checkNode(node: NodeId, { observation, sentVotes }: Pick<UpResult, 'observation' | 'sentVotes'>): void {
+  checkNode(node: NodeId, { observation, sentVotes }: Pick<RunningNodeResult, 'observation' | 'sentVotes'>): void {
     const tracked = this.#getTracked(node);
     const previous = tracked.observation;
     if (previous !== undefined && sentVotes.length === 0 && isUnchanged(previous, observation)) return;
@@ -117,16 +119,16 @@ export class InvariantChecker {
     else this.#updateLog(tracked, observation);
     if (observation.raft.role === 'leader' && !wasLeader) this.#checkNewLeader(tracked, previous, observation.raft);
     tracked.durableIndex = Math.min(observation.raft.durable, tracked.log.lastIndex);
-    const isRestoring =
-      previous !== undefined && tracked.isAssumedComplete && tracked.durableIndex < tracked.log.lastIndex;
-    tracked.isAssumedComplete = observation.isAbstaining || isRestoring;
+    const isRecoveringEntries =
+      previous !== undefined && tracked.isAssumedToHaveCommittedEntries && tracked.durableIndex < tracked.log.lastIndex;
+    tracked.isAssumedToHaveCommittedEntries = observation.isAbstaining || isRecoveringEntries;
     if (observation.raft.role === 'leader') this.#checkMatchIndexes(tracked, previous, observation.raft);
     this.#checkCommit(tracked, previous, observation);
-    this.#checkState(tracked, previous, observation);
+    this.#checkStateMachine(tracked, previous, observation);
     tracked.observation = observation;
     // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe, because
     // the node has not sent the vote.
-    if (!isExhausted(observation)) {
+    if (!isResourceExhausted(observation)) {
       tracked.durableTerm = observation.raft.term;
       tracked.durableVote = observation.raft.vote;
     }
@@ -138,7 +140,7 @@ export class InvariantChecker {
     return tracked;
   }
 
-  /** Checks that a node votes once per term, also across restarts. */
+  /** Checks that a node votes at most once per term, even across restarts. */
   #checkVotes(tracked: TrackedNode, raft: RaftStatus, sentVotes: readonly SentVote[]): void {
     if (raft.role === 'leader') this.#elections.recordVote(tracked, raft.term, tracked.id);
     for (const { term, candidate } of sentVotes) {
@@ -154,21 +156,24 @@ export class InvariantChecker {
   /** Handles a node whose disk has failed. The contents of the disk are observed at the next start. */
   #handleFailedDisk(tracked: TrackedNode, observation: Observation): void {
     if (observation.raft.role === 'leader')
-      fail('durable before reply', `n${tracked.id} leads with a disk that failed`);
-    tracked.isAssumedComplete = true;
+      fail('durable before reply', `n${tracked.id} is still the leader, although its disk has failed`);
+    tracked.isAssumedToHaveCommittedEntries = true;
     tracked.observation = undefined;
   }
 
   /**
-   * Checks that compacted index <= snapshot index <= applied index <= commit index <= last index, and that the durable index and
-   * the last term are within their bounds. The first comparison is skipped if resource exhaustion may have kept the node from
-   * writing a snapshot that it has accepted.
+   * Checks that compacted index <= snapshot index <= applied index <= commit index <= last index. Also checks that durable index
+   * <= last index, and that the last entry's term <= current term.
+   *
+   * The compacted index may exceed the snapshot index during resource exhaustion, when a node has accepted a snapshot that it
+   * cannot write yet.
    */
   #checkIndexOrder(tracked: TrackedNode, observation: Observation): void {
     const { raft, snapshotIndex, base } = observation;
     const durableBaseIndex = Math.min(raft.durable, raft.first - 1);
     const isSnapshotPending =
-      isExhausted(observation) && (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durableIndex);
+      isResourceExhausted(observation) &&
+      (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durableIndex);
     const isOrdered =
       (isSnapshotPending || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
       snapshotIndex <= raft.applied &&
@@ -184,7 +189,10 @@ export class InvariantChecker {
     );
   }
 
-  /** Checks monotonicity. The durable term and vote are also checked across restarts. */
+  /**
+   * Checks that the term, the commit index and the applied index never decrease. The term and vote are also compared with their
+   * durable values from before a restart.
+   */
   #checkMonotonic(
     { id, durableTerm, durableVote }: TrackedNode,
     previous: Observation | undefined,
@@ -202,7 +210,7 @@ export class InvariantChecker {
     const { log } = tracked;
     const index = Math.min(this.#commitIndex, tracked.durableIndex);
     const previousHash = log.at(index);
-    log.reset(observation.base.index, this.#checkBaseHash(tracked, observation));
+    log.reset(observation.base.index, this.#verifyAndGetBaseHash(tracked, observation));
     this.#recordAppended(tracked, observation);
     const hadCommittedEntry = previousHash !== undefined && previousHash === this.#committedEntries.get(index)?.hash;
     if (
@@ -219,26 +227,32 @@ export class InvariantChecker {
     const { base, truncatedAfter } = observation;
     if (truncatedAfter !== undefined && truncatedAfter >= log.firstIndex) log.truncateAfter(truncatedAfter);
     if (base.index !== log.firstIndex) {
-      const hash = this.#checkBaseHash(tracked, observation);
+      const hash = this.#verifyAndGetBaseHash(tracked, observation);
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
       if (log.at(base.index) === hash) log.compactBefore(base.index);
       else if (base.index < log.firstIndex || log.lastIndex <= base.index) log.reset(base.index, hash);
-      else fail('log matching', `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`);
+      else
+        fail(
+          'log matching',
+          `n${tracked.id} installed a snapshot at index ${base.index} that conflicts with its log, but kept the later entries`,
+        );
     }
     this.#recordAppended(tracked, observation);
   }
 
   /**
-   * Returns the hash of the log up to the node's snapshot, and checks that the snapshot contains exactly the committed entries.
+   * Returns the hash of the log up to the node's last compacted entry (its base). Checks that the compacted entries are the
+   * committed ones.
    */
-  #checkBaseHash({ id }: TrackedNode, { base }: Observation): number {
+  #verifyAndGetBaseHash({ id }: TrackedNode, { base }: Observation): number {
     const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
-    if (hash === undefined) fail('log matching', `n${id} begins its log after a position that no log ever had`);
+    if (hash === undefined)
+      fail('log matching', `n${id} has compacted its log up to an entry that never existed in any log`);
     const committedHash = this.#committedEntries.get(base.index)?.hash;
     if (committedHash !== undefined && committedHash !== hash)
       fail(
         'committed is immutable',
-        `the log of n${id} begins after an entry ${base.index} that is not the committed one`,
+        `n${id} has compacted its log up to index ${base.index}, but its entry there differs from the committed entry`,
       );
     return hash;
   }
@@ -263,7 +277,10 @@ export class InvariantChecker {
   /** Checks Leader Append-Only: a leader never truncates its log. */
   #checkAppendOnly({ id, log }: TrackedNode, { truncatedAfter, raft }: Observation): void {
     if (truncatedAfter !== undefined && truncatedAfter < log.lastIndex)
-      fail('leader append-only', `n${id} cut its log after ${truncatedAfter} as leader of term ${raft.term}`);
+      fail(
+        'leader append-only',
+        `n${id} truncated its log after index ${truncatedAfter} as leader of term ${raft.term}`,
+      );
   }
 
   /** Checks Election Safety and Leader Completeness. */
@@ -275,8 +292,8 @@ export class InvariantChecker {
       term,
       previous === undefined ? [raft.config] : [raft.config, previous.raft.config],
     );
-    // A candidate may receive its votes so late that later terms have already committed entries. It need not have those entries,
-    // so only the entries committed in earlier terms are checked.
+    // A candidate's votes may arrive so late that leaders of later terms have already committed entries. The candidate need not
+    // have those entries, so only the entries committed in earlier terms are checked.
     let index = this.#commitIndex;
     while (index > 0 && (this.#committedEntries.get(index)?.term ?? Infinity) >= term) index -= 1;
     const committedEntry = this.#committedEntries.get(index);
@@ -294,7 +311,7 @@ export class InvariantChecker {
       const before = previous?.raft.peers[i];
       if (match === 0 || (before?.id === peer && before.match === match)) continue;
       const follower = this.#nodes.get(peer);
-      if (follower === undefined || follower.isAssumedComplete || follower.diskGeneration > 0) continue;
+      if (follower === undefined || follower.isAssumedToHaveCommittedEntries || follower.diskGeneration > 0) continue;
       if (getHighestTerm(follower) > term || match <= follower.log.firstIndex || match <= log.firstIndex) continue;
       if (follower.durableIndex >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
@@ -314,7 +331,10 @@ export class InvariantChecker {
       const committedEntry = this.#committedEntries.get(index);
       if (committedEntry === undefined) this.#committedEntries.set(index, { hash, term });
       else if (committedEntry.hash !== hash)
-        fail('committed is immutable', `n${id} commits an entry ${index} that differs from the one committed before`);
+        fail(
+          'committed is immutable',
+          `n${id} commits an entry at index ${index} that differs from the entry committed there earlier`,
+        );
     }
     const hasAdvanced = commit > this.#commitIndex;
     this.#commitIndex = Math.max(this.#commitIndex, commit);
@@ -326,48 +346,49 @@ export class InvariantChecker {
 
   /** Checks that the last committed entry is on the disks of a majority. */
   #checkDurable(): void {
-    const holders = this.#findHolders(this.#commitIndex);
-    if (holders === undefined) return;
+    const nodesWithEntry = this.#findNodesWithEntry(this.#commitIndex);
+    if (nodesWithEntry === undefined) return;
     // A new configuration takes effect before it is committed, while other nodes may still use the previous one. So a majority of
     // either configuration is enough.
-    const isHolder = (id: NodeId): boolean => holders.has(id);
+    const hasEntry = (id: NodeId): boolean => nodesWithEntry.has(id);
     const { committedConfig: committed, leaderConfig } = this.#configs;
-    // A leader that has committed a joint configuration switches to the new voters in the same turn. It may crash in that turn,
-    // before the switch is observed.
-    const mayHaveLeftJoint = this.#commitIndex > committed.index;
-    const committedConfig = mayHaveLeftJoint ? { ...committed.config, outgoing: [] } : committed.config;
-    if (isQuorum(committedConfig, isHolder) || isQuorum(leaderConfig.config, isHolder)) return;
+    // A leader that has committed a joint configuration (C_old,new) switches to C_new in the same turn. If it crashes in that
+    // turn, the checker does not observe the switch.
+    const mayHaveLeftJointConfig = this.#commitIndex > committed.index;
+    const committedConfig = mayHaveLeftJointConfig ? { ...committed.config, outgoing: [] } : committed.config;
+    if (isQuorum(committedConfig, hasEntry) || isQuorum(leaderConfig.config, hasEntry)) return;
     fail(
       'committed is durable',
-      `entry ${this.#commitIndex} is committed and on the disk of ${formatNodes(holders)} only`,
+      `entry ${this.#commitIndex} is committed, but is durable only on ${formatNodes(nodesWithEntry)}`,
     );
   }
 
   /** Checks that the entries that a leader has just committed are on the disks of a majority of that leader's configuration. */
   #checkCommitQuorum(previous: Observation, { raft }: Observation): void {
-    const holders = this.#findHolders(raft.commit);
-    if (holders === undefined) return;
-    const isHolder = (id: NodeId): boolean => holders.has(id);
-    if (isQuorum(raft.config, isHolder)) return;
+    const nodesWithEntry = this.#findNodesWithEntry(raft.commit);
+    if (nodesWithEntry === undefined) return;
+    const hasEntry = (id: NodeId): boolean => nodesWithEntry.has(id);
+    if (isQuorum(raft.config, hasEntry)) return;
     // The leader may have committed the entries first, and then appended a new configuration in the same turn.
-    if (raft.configIndex !== previous.raft.configIndex && isQuorum(previous.raft.config, isHolder)) return;
+    if (raft.configIndex !== previous.raft.configIndex && isQuorum(previous.raft.config, hasEntry)) return;
     fail(
       'committed is durable',
-      `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${formatNodes(holders)} only`,
+      `n${raft.id} commits entry ${raft.commit}, which is durable only on ${formatNodes(nodesWithEntry)}`,
     );
   }
 
   /** Returns the nodes whose disks have the committed log up to `index`, or undefined if that is unknown. */
-  #findHolders(index: LogIndex): ReadonlySet<NodeId> | undefined {
+  #findNodesWithEntry(index: LogIndex): ReadonlySet<NodeId> | undefined {
     const hash = this.#committedEntries.get(index)?.hash;
     if (hash === undefined) return undefined;
-    const holders = new Set<NodeId>();
-    for (const tracked of this.#nodes.values()) if (hasDurableEntry(tracked, index, hash)) holders.add(tracked.id);
-    return holders;
+    const nodesWithEntry = new Set<NodeId>();
+    for (const tracked of this.#nodes.values())
+      if (hasDurableEntry(tracked, index, hash)) nodesWithEntry.add(tracked.id);
+    return nodesWithEntry;
   }
 
   /** Checks that state machines are equal at equal applied indexes. */
-  #checkState(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
+  #checkStateMachine(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
     const { applied } = observation.raft;
     if (previous !== undefined && previous.raft.applied === applied && previous.stateHash === observation.stateHash)
       return;
@@ -384,7 +405,7 @@ export class InvariantChecker {
 function createTrackedNode(id: NodeId, diskGeneration: number): TrackedNode {
   const log = new LogHashes();
   const initialState = {
-    isAssumedComplete: false,
+    isAssumedToHaveCommittedEntries: false,
     durableIndex: 0,
     observation: undefined,
     durableTerm: 0,
@@ -405,7 +426,7 @@ export function checkMonotonic(before: MonotonicState, current: MonotonicState):
 }
 
 function hasDurableEntry(tracked: TrackedNode, index: LogIndex, hash: number): boolean {
-  if (tracked.isAssumedComplete || tracked.log.firstIndex > index) return true;
+  if (tracked.isAssumedToHaveCommittedEntries || tracked.log.firstIndex > index) return true;
   return tracked.durableIndex >= index && tracked.log.at(index) === hash;
 }
 
@@ -444,7 +465,7 @@ function getHighestTerm({ observation, durableTerm }: TrackedNode): Term {
 }
 
 /** Whether a lack of disk space, file descriptors or memory may delay the node's writes. */
-function isExhausted({ storage }: Observation): boolean {
+function isResourceExhausted({ storage }: Observation): boolean {
   return storage === 'full' || storage === 'short';
 }
 

@@ -1,6 +1,6 @@
 /**
- * Checks leaders: no leader holds a lease while another node leads a later term (thesis §6.4.1), and no node stays leader with a
- * disk that is too slow (hashicorp/raft #503).
+ * Checks two properties of leaders. A leader must not hold a lease while another node leads a later term (Raft thesis §6.4.1). A
+ * leader must step down if its disk is too slow (hashicorp/raft #503).
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
@@ -19,8 +19,8 @@ export class LeaderChecker {
   /**
    * Checks a node after a turn.
    *
-   * @param turn how long the disk blocked the turn, and the number of new entries
-   * @param others all other nodes except those that have lost their votes
+   * @param turn how long the node waited for its disk in this turn, and how many entries it appended
+   * @param others the nodes whose leases are checked. Nodes whose data directory was deleted are left out.
    */
   checkNode(
     node: ScheduledNode,
@@ -31,7 +31,7 @@ export class LeaderChecker {
     const raft = node.observation?.raft;
     if (raft === undefined || raft.role !== 'leader') return;
     const lastLed = this.#lastLedTerms.get(node.id);
-    if (lastLed?.term === raft.term && lastLed.bootId === node.bootId) return this.#checkDisk(node, turn);
+    if (lastLed?.term === raft.term && lastLed.bootId === node.bootId) return this.#checkSlowDisk(node, turn);
     this.#lastLedTerms.set(node.id, { term: raft.term, bootId: node.bootId });
     for (const { id, observation, clock } of others)
       if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));
@@ -41,7 +41,7 @@ export class LeaderChecker {
    * Checks that a leader steps down after a disk write that took too long, unless it is the only voter. Called for a node that
    * was leader before this turn and still is.
    */
-  #checkDisk(
+  #checkSlowDisk(
     { id, syncMs, clock, observation }: ScheduledNode,
     turn: { readonly diskMs: number; readonly appendedCount: number },
   ): void {
@@ -68,6 +68,6 @@ export function checkLease(
   if (other?.role !== 'leader' || other.term >= term || other.leaseUntilMs <= nowMs) return;
   fail(
     'linearizable read',
-    `n${winner} leads term ${term}, and n${other.id} may read by its lease of term ${other.term} for ${Math.round(other.leaseUntilMs - nowMs)} ms more`,
+    `n${winner} leads term ${term}, but n${other.id} can still serve lease reads in term ${other.term} for another ${Math.round(other.leaseUntilMs - nowMs)} ms`,
   );
 }

@@ -2,9 +2,9 @@
  * Checks liveness, the progress that a cluster must make once faults have ended.
  *
  * In the first phase, a majority is healthy, while all other nodes are down, partitioned or slow. The majority must elect a
- * leader and serve writes without a long gap. In the second phase, all nodes are healthy. They must converge on the same log and
- * state, every request must get a response, and no acknowledged write may be lost. The number of messages since the election must
- * be bounded.
+ * leader and keep acknowledging writes without a long pause. In the second phase, all nodes are healthy. They must converge on
+ * the same log and state, every request must get a response, and no acknowledged write may be lost. Finally, the nodes must not
+ * have sent an excessive number of messages since the election.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -22,13 +22,13 @@ import { createWriteRequest } from '../../net/request-kinds.ts';
 const WRITE_COUNT = 20;
 const WRITER_COUNT = 4;
 /** The longest allowed gap between acknowledged writes, in units of the longest election timeout (`2 * electionMs`). */
-const GAP_TIMEOUTS_MAX = 5;
+const WRITE_GAP_LIMIT_IN_TIMEOUTS = 5;
 /** Messages in flight arrive within this time. */
 const IN_FLIGHT_MS_MAX = 2000;
-/** Every healthy node is running this long after the recovery has begun. */
-const START_MS = 25;
+/** Every healthy node starts within this time after the recovery begins. */
+const STARTUP_MS_MAX = 25;
 /** The time that a majority may take to elect a leader, in units of the longest election timeout. */
-const ELECTION_TIMEOUTS_MAX = 10;
+const ELECTION_LIMIT_IN_TIMEOUTS = 10;
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
@@ -37,10 +37,10 @@ export function checkRecovery(run: RunState): void {
   const random = new Random(`${run.plan.node.seed}/recovery`);
   run.supervisor.pauseRestarts();
   if (run.plan.nodes.length > run.plan.node.voters.length) finishMemberChanges(run);
-  const healthyNodes = healMajority(run, pickMajority(run, random), random);
-  awaitElection(run, healthyNodes);
+  const availableNodes = healMajority(run, pickMajority(run, random), random);
+  awaitElection(run, availableNodes);
   run.traffic.reset(run.scheduler.nowMs);
-  checkWrites(run, healthyNodes, random);
+  checkWrites(run, availableNodes, random);
   healAll(run);
   run.traffic.check(run.scheduler.nowMs);
 }
@@ -48,8 +48,8 @@ export function checkRecovery(run: RunState): void {
 /** The faults of the nodes outside the majority in the first phase. */
 const MINORITY_FAULTS = ['down', 'isolated', 'cannot receive', 'cannot send', 'slow'] as const;
 
-/** The healthy nodes, and the nodes with slow disks, which may also become leader. */
-interface HealthyNodes {
+/** The nodes that can become leader in the first phase: the healthy majority, and the nodes with slow disks. */
+interface AvailableNodes {
   readonly healthyIds: readonly NodeId[];
   readonly slowIds: readonly NodeId[];
 }
@@ -67,26 +67,34 @@ function finishMemberChanges(run: RunState): void {
     ensureRunning(run, id, 0);
   }
   scheduler.run(
-    scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs + IN_FLIGHT_MS_MAX,
+    scheduler.nowMs +
+      2 * plan.node.requestTimeoutMs +
+      ELECTION_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs +
+      IN_FLIGHT_MS_MAX,
   );
 }
 
 /**
- * Picks a random majority of the voters. During a membership change, a majority of more than one configuration may be needed, so
- * the function then returns all undamaged nodes.
+ * Picks a random majority of the voters. During a membership change, the cluster may need a majority of several configurations.
+ * In that case, the function returns all nodes with undamaged disks.
  */
 function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const configs = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [firstConfig] = configs.filter(({ voters }) => voters.length > 0);
   const members = firstConfig === undefined ? [] : listMembers(firstConfig);
-  // Nodes that wait to be added, or were removed, may have any configuration.
-  const isAgreed = scheduler.nodes.every(
+  // Only the members must agree on the configuration. Nodes that wait to be added, or were removed, may have a different one.
+  const doMembersAgree = scheduler.nodes.every(
     ({ id, config }) =>
       !members.includes(id) || (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
   );
-  const undamaged = run.intactNodes.filter((id) => !nemesis.disks.damagedNodes.has(id));
-  if (firstConfig === undefined || !isAgreed || firstConfig.outgoing.length > 0 || firstConfig.promoting.length > 0)
+  const undamaged = run.intactNodes.filter((id) => !nemesis.diskFaults.damagedNodes.has(id));
+  if (
+    firstConfig === undefined ||
+    !doMembersAgree ||
+    firstConfig.outgoing.length > 0 ||
+    firstConfig.promoting.length > 0
+  )
     return undamaged;
   const majority = Math.floor(firstConfig.voters.length / 2) + 1;
   const voters = undamaged.filter((id) => firstConfig.voters.includes(id));
@@ -97,7 +105,7 @@ function isSameConfig(a: Config, b: Config): boolean {
   return String([a.voters, a.outgoing, a.promoting]) === String([b.voters, b.outgoing, b.promoting]);
 }
 
-function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Random): HealthyNodes {
+function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Random): AvailableNodes {
   const { scheduler, plan } = run;
   scheduler.network.heal(plan.healthyLinks);
   const slowIds: NodeId[] = [];
@@ -108,7 +116,8 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
     if (healthyIds.includes(id)) ensureRunning(run, id, random.fraction() * 20);
     else {
       const picked = random.pick(MINORITY_FAULTS);
-      // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
+      // Without pre-vote and check-quorum, a node that can send but not receive prevents the majority from making progress (Raft
+      // thesis §6.2, §9.6). In such runs, the node is fully isolated instead.
       const fault = picked === 'cannot receive' && plan.node.raft.preVote === false ? 'isolated' : picked;
       injectFault(run, id, fault, random);
       if (fault === 'slow') slowIds.push(id);
@@ -143,15 +152,15 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
     case 'slow':
       // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one entry at
       // a time.
-      return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.fraction() * plan.electionMs) / 5 });
+      return scheduler.setDiskFaults(id, { ...HEALTHY_DISK, syncMs: (random.fraction() * plan.electionMs) / 5 });
     default:
       return unreachable(fault);
   }
 }
 
 /**
- * Returns the leader among the healthy and slow nodes, followed by the healthy members of the leader's configuration. Returns
- * undefined if there is no leader.
+ * Returns a list of nodes. The first is the leader with the highest term among the healthy and slow nodes. The others are the
+ * healthy members of that leader's configuration. Returns undefined if there is no leader.
  */
 function findLeaderAndMembers(
   run: RunState,
@@ -174,13 +183,13 @@ function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
-function awaitElection(run: RunState, { healthyIds, slowIds }: HealthyNodes): void {
+function awaitElection(run: RunState, { healthyIds, slowIds }: AvailableNodes): void {
   const { scheduler, plan } = run;
-  const withinMs = ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs + 100;
-  // Requests wake a quiescent cluster, which would not elect a leader otherwise.
+  const withinMs = ELECTION_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 100;
+  // An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the timers.
   for (const id of healthyIds)
     scheduler.schedule(
-      START_MS,
+      STARTUP_MS_MAX,
       () => void scheduler.submit(id, { kind: 'query', query: { kind: 'get', key: 'live' } }),
     );
   const isDone = (): boolean => {
@@ -198,9 +207,9 @@ function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: numbe
 }
 
 /** Runs a few clients that write one value after another, and retry failed writes. */
-function checkWrites(run: RunState, { healthyIds, slowIds }: HealthyNodes, random: Random): void {
+function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, random: Random): void {
   const { scheduler, plan } = run;
-  const availability = new AvailabilityChecker(GAP_TIMEOUTS_MAX * 2 * plan.electionMs, scheduler.nowMs);
+  const availability = new AvailabilityChecker(WRITE_GAP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs, scheduler.nowMs);
   let startedWrites = 0;
   let finishedWrites = 0;
   let attemptCount = 0;
@@ -240,20 +249,20 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: HealthyNodes, rando
     if (finishedWrites < WRITE_COUNT) availability.check(scheduler.nowMs);
     return finishedWrites === WRITE_COUNT;
   };
-  // The gap is checked only after an event, so the loop needs a time limit of its own.
-  const withinMs = WRITE_COUNT * GAP_TIMEOUTS_MAX * 2 * plan.electionMs;
+  // The time since the last acknowledgement is checked only when an event occurs, so the loop needs a separate time limit.
+  const withinMs = WRITE_COUNT * WRITE_GAP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = healthyIds.map((id) => scheduler.node(id));
   fail(
     'liveness',
-    `a healthy majority did ${finishedWrites} of ${WRITE_COUNT} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
+    `a healthy majority completed only ${finishedWrites} of ${WRITE_COUNT} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
   );
 }
 
 function healAll(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
   scheduler.annotate('recover all nodes');
-  // Damage may be detected only now, and then the node must be restarted.
+  // A node may detect damage on its disk only in this phase. It then exits, and the supervisor must restart it.
   supervisor.resumeRestarts();
   scheduler.network.heal(plan.healthyLinks);
   for (const id of run.intactNodes) {
@@ -284,7 +293,7 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
   };
   const isDone = scheduler.run(untilMs, hasConverged);
   const members = findLeaderAndMembers(run, run.intactNodes);
-  const suffix = workload.isIdle ? '' : '; clients wait';
+  const suffix = workload.isIdle ? '' : '; clients are still waiting';
   if (!isDone || members === undefined)
     fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${suffix}`);
   return members;
@@ -299,10 +308,10 @@ function isUpToDate({ observation }: ScheduledNode, leaderLastIndex: number | un
 function describeNodes(nodes: readonly ScheduledNode[]): string {
   return nodes
     .map(({ id, observation, pendingRequestIds }) => {
-      const pendingText = pendingRequestIds.size > 0 ? `, ${pendingRequestIds.size} requests wait` : '';
+      const pendingText = pendingRequestIds.size > 0 ? `, ${pendingRequestIds.size} pending requests` : '';
       if (observation === undefined) return `n${id} down`;
       const { role, term, leader, commit, applied, last } = observation.raft;
-      return `n${id} ${role} of n${leader} in term ${term}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${pendingText}`;
+      return `n${id} ${role} in term ${term}, leader n${leader}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${pendingText}`;
     })
     .join('; ');
 }

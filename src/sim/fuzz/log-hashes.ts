@@ -1,6 +1,6 @@
 /**
- * Rolling hashes of a log: each position has the hash of the log up to there, so that two logs can be compared in one step (log
- * matching, Raft §5.3).
+ * Rolling hashes of a log. The hash at an index covers all entries up to that index, so two logs can be compared in constant time
+ * to check Log Matching (Raft §5.3).
  */
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, Term } from '../../raft/entry.ts';
@@ -45,7 +45,7 @@ export class LogHashes {
     this.#hashes.push(hash);
   }
 
-  /** Discards all hashes, and restarts the log at `index`. */
+  /** Discards all hashes, and resets the log to begin at `index`. */
   reset(index: LogIndex, hash: number): void {
     this.firstIndex = index;
     this.#hashes = [hash];

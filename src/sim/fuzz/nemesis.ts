@@ -1,6 +1,7 @@
 /**
- * Injects the faults of a run at their planned times. Each fault has a random stream of its own, depends only on the state of the
- * cluster at that moment, and ends by itself. So any fault can be omitted without changing the random choices of the others.
+ * Injects the faults of a run at their planned times, like the nemesis in Jepsen. Each fault has its own random number generator,
+ * depends only on the state of the cluster at that moment, and schedules its own end. So any fault can be omitted without
+ * changing the random choices of the others.
  */
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
@@ -19,8 +20,8 @@ import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.
 import type { FaultTarget, InjectFault } from './target.ts';
 
 /**
- * To replace a machine, the nemesis polls until the old member is removed, and then requests that the new one be added. For each
- * of these two steps, the constants give the interval (in election timeouts) and the maximum number of attempts.
+ * Replacing a machine takes two steps. First, the nemesis polls until the old member is removed. Then it requests that the new
+ * member be added, and repeats the request if necessary. The intervals are in election timeouts.
  */
 const REMOVAL_POLL_INTERVAL = 0.5;
 const REMOVAL_POLLS_MAX = 24;
@@ -30,7 +31,7 @@ const ADD_REQUESTS_MAX = 4;
 const ISOLATED_WRITES_MAX = 30;
 
 export class Nemesis {
-  readonly disks: DiskFaults;
+  readonly diskFaults: DiskFaults;
   readonly schedule: FaultSchedule;
   readonly #target: FaultTarget;
   /** Callbacks that wait for a node to truncate its log. Each truncation triggers one of them. */
@@ -40,12 +41,12 @@ export class Nemesis {
   constructor(target: FaultTarget) {
     this.#target = target;
     this.schedule = new FaultSchedule(target.scheduler);
-    this.disks = new DiskFaults(target, this.schedule);
+    this.diskFaults = new DiskFaults(target, this.schedule);
     this.#injectors = {
       ...this.#createLinkFaults(),
       ...this.#createNodeFaults(),
       ...this.#createMemberFaults(),
-      ...this.disks.injectors,
+      ...this.diskFaults.injectors,
     };
   }
 
@@ -61,26 +62,28 @@ export class Nemesis {
     });
   }
 
-  /** Stops fault injection. From now on, no fault begins or ends by itself. */
+  /**
+   * Stops fault injection. Faults that are scheduled to begin or to end later are cancelled, so the caller must heal the cluster.
+   */
   stop(): void {
     this.schedule.end();
-    this.disks.end();
+    this.diskFaults.end();
   }
 
   /** Must be called after each turn of a node. */
   onTurnFinished(id: NodeId, observation: Observation): void {
-    this.disks.onTurnFinished(id, observation);
+    this.diskFaults.onTurnFinished(id, observation);
     if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded) this.#truncationCallbacks.pop()?.(id);
   }
 
   /**
-   * Damages the log of a node that has just replaced conflicting entries. If the damage destroys the log record of that
-   * replacement, the old entries reappear at recovery.
+   * Damages the log of a node that has just overwritten conflicting entries. If the damage destroys the record of that truncation
+   * in the write-ahead log, the overwritten entries reappear when the node restarts.
    */
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
     this.schedule.after(random.fraction() * random.fraction() * plan.electionMs, () => {
-      const text = this.disks.injectors.corruptLog(id, random);
+      const text = this.diskFaults.injectors.corruptLog(id, random);
       if (text !== undefined) scheduler.annotate(text);
     });
   }
@@ -89,11 +92,11 @@ export class Nemesis {
     this.schedule.after(random.fraction() * random.fraction() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
-      else this.disks.cutPower(id, 'any');
+      else this.diskFaults.cutPower(id, 'any');
     });
   }
 
-  /** Picks a node. The leader is preferred, because faults of the leader find more bugs. */
+  /** Picks a node. The leader is preferred, because faults that affect the leader expose more bugs. */
   #pickNode(random: Random): NodeId {
     const { plan, scheduler } = this.#target;
     const randomNode = random.pick(plan.nodes);
@@ -126,7 +129,7 @@ export class Nemesis {
         return `partition ${targetText} ${durationText}`;
       }),
       flappingPartition: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
-        this.#flap(pairs, random.int(2, 6), durationMs / 6);
+        this.#cutLinksRepeatedly(pairs, random.int(2, 6), durationMs / 6);
         return `partition and heal repeatedly ${targetText} ${durationText}`;
       }),
       lossyLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
@@ -145,7 +148,7 @@ export class Nemesis {
         return `make links ${targetText} lose ${Math.round(lossChance * 100)} % and take up to ${Math.round(jitterMs)} ms ${durationText}`;
       }),
       stalledLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
-        for (const [from, to] of pairs) network.clog(from, to, scheduler.nowMs + durationMs);
+        for (const [from, to] of pairs) network.delayUntil(from, to, scheduler.nowMs + durationMs);
         return `stall links ${targetText} ${durationText}`;
       }),
       reconnect: defineLinkFault(({ id, other }) => {
@@ -162,7 +165,7 @@ export class Nemesis {
     };
   }
 
-  /** Isolates the leader and gives it writes, which the next leader will replace. */
+  /** Isolates the leader and sends it writes. It cannot commit them, so the next leader will overwrite their entries. */
   #isolateLeaderWithWrites(random: Random): string | undefined {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
@@ -189,15 +192,15 @@ export class Nemesis {
     });
   }
 
-  #flap(pairs: readonly NodePair[], count: number, intervalMs: number): void {
+  #cutLinksRepeatedly(pairs: readonly NodePair[], count: number, intervalMs: number): void {
     this.#cutLinks(pairs, intervalMs, () => {
-      if (count > 1) this.schedule.after(intervalMs, () => this.#flap(pairs, count - 1, intervalMs));
+      if (count > 1) this.schedule.after(intervalMs, () => this.#cutLinksRepeatedly(pairs, count - 1, intervalMs));
     });
   }
 
   /**
    * Partitions or crashes one leader after another, and lets each recover in between. As a result, the logs end in uncommitted
-   * entries from many different terms, each of which is on only a few nodes (Figure 8 of the paper).
+   * entries from many different terms, and each such entry is on only a few nodes (Figure 8 of the Raft paper).
    */
   #failSuccessiveLeaders(count: number, random: Random): void {
     const { plan, scheduler } = this.#target;
@@ -225,7 +228,7 @@ export class Nemesis {
       pause: (id, random) => {
         const durationMs = generateDuration(plan, random) / 2;
         const isWithinTurn = random.chance(0.5);
-        if (isWithinTurn) scheduler.stall(id, durationMs);
+        if (isWithinTurn) scheduler.pauseMidTurn(id, durationMs);
         else scheduler.pause(id, durationMs);
         return `pause n${id} ${isWithinTurn ? 'within a turn ' : ''}for ${Math.round(durationMs)} ms`;
       },
@@ -249,12 +252,12 @@ export class Nemesis {
       },
       powerCut: (id, random) => {
         if (!scheduler.node(id).isUp) return undefined;
-        this.disks.cutPower(id, pickCrashMode(random));
+        this.diskFaults.cutPower(id, pickCrashMode(random));
         return `cut the power of n${id}`;
       },
       powerCutAll: (_, random) => {
         const mode = pickCrashMode(random);
-        for (const { id } of scheduler.runningNodes) this.disks.cutPower(id, mode);
+        for (const { id } of scheduler.runningNodes) this.diskFaults.cutPower(id, mode);
         return 'cut the power of all nodes';
       },
     };
@@ -308,15 +311,16 @@ export class Nemesis {
   }
 
   /**
-   * Whether the removal of a node is committed, and the node is gone from the configurations of all other nodes, running or not.
+   * Whether the removal of a node is committed, and no other node still has it in its configuration. This includes nodes that are
+   * down.
    */
   #isRemoved(id: NodeId): boolean {
     const { scheduler } = this.#target;
     const { leader } = scheduler;
     const raft = leader === 0 ? undefined : scheduler.node(leader).observation?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
-    // The leader needs a separate check, because the check below skips the node itself. That node may be the leader, while the
-    // other nodes have joined too recently to have a configuration.
+    // Check the leader's configuration separately, because the loop below can miss it. The loop skips the removed node, which may
+    // still be the leader, and it skips new nodes that have no configuration yet.
     if (listMembers(raft.config).includes(id)) return false;
     return scheduler.nodes.every(
       ({ id: other, config }) => other === id || config === undefined || !listMembers(config).includes(id),

@@ -1,6 +1,6 @@
 /**
- * Builds the report of a simulated run, in the same format for all profiles. Fuzz runs, shrinking and result tables use only this
- * report.
+ * Builds the report of a simulated run, in the same format for all profiles. The fuzzer, the minimizer in shrink.ts and the
+ * printed statistics know a run only through this report.
  */
 
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -10,9 +10,15 @@ import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
 /**
- * The kinds of runs. `core` runs only Raft cores on modelled disks, and `log` runs them with the real write-ahead log. The other
- * profiles run whole nodes. `paper-core` (cores) and `paper` (whole nodes) disable pre-vote, check-quorum and leader stickiness,
- * as the lessons do.
+ * The kinds of runs:
+ *
+ * - `core` runs only the Raft state machine (the core) of each node, on a model of a disk.
+ * - `log` runs the cores with the real write-ahead log.
+ * - `full` runs complete nodes.
+ * - `membership`, `disk`, `lease` and `damage` run complete nodes, with a focus on membership changes, disk faults, lease reads
+ * and log corruption.
+ * - `paper-core` (cores) and `paper` (complete nodes) run Raft as in the paper and the lessons, without pre-vote, check-quorum
+ * and leader stickiness.
  */
 export const PROFILES = [
   'core',
@@ -27,16 +33,18 @@ export const PROFILES = [
 ] as const;
 
 export type ProfileName = (typeof PROFILES)[number];
-/** The profiles that run whole nodes. */
+/** The profiles that run complete nodes. */
 export type NodeProfile = Exclude<ProfileName, 'core' | 'log' | 'paper-core'>;
 
 export interface RunOptions {
   readonly seed: number;
-  /** The name of a Raft rule or safety hook to break, for lessons and mutation tests. */
+  /**
+   * The name of a mutant, which is a variant of the code with one safety rule disabled. Lessons and mutation tests use mutants.
+   */
   readonly broken?: string;
   /**
-   * The numbers of the faults to omit, which is how a failing run is shrunk. Each fault has a random stream of its own, so
-   * omitting one does not change the others.
+   * The sequence numbers of the faults to omit. A failing run is shrunk by omitting faults. Each fault has its own random number
+   * generator, so omitting one does not change the others.
    */
   readonly omit?: ReadonlySet<number>;
   /** Called with a line of text for each event. */
@@ -57,8 +65,8 @@ export interface RunReport {
   /** The code paths that the run has covered. See {@link PathCoverage}. */
   readonly paths: readonly string[];
   /**
-   * Whether the run proves nothing, because too few operations succeeded or the linearizability of its history could not be
-   * decided.
+   * Whether the run proves nothing, either because too few operations succeeded, or because the linearizability check could not
+   * reach a verdict.
    */
   readonly isVacuous: boolean;
 }
@@ -70,8 +78,8 @@ export interface RunReport {
 export class PathCoverage {
   readonly #texts: Set<string> = new Set();
   /**
-   * The hashes of the known texts, ignoring digits, spaces and the letter `n` of node names. They make it cheap to skip a known
-   * text, which is the usual case.
+   * The hashes of the texts that were already recorded. Most texts are repeats, and a hash detects them cheaply. It ignores
+   * digits, spaces and the letter `n`, so that texts that differ only in numbers and node names have the same hash.
    */
   readonly #hashes: Set<number> = new Set();
 
@@ -112,13 +120,13 @@ export interface RunResult {
 }
 
 /** A run with fewer successful operations than this proves nothing. */
-const OPERATIONS_MIN = 20;
+const SUCCESSFUL_OPERATIONS_MIN = 20;
 
 /**
  * Executes a run, and returns its result.
  *
  * @param run the state of the run, which `execute` updates
- * @param execute executes the run. It throws on a violation, and returns false if the history could not be checked.
+ * @param execute executes the run. It throws on a violation, and returns false if the linearizability check reached no verdict.
  */
 export function executeRun(
   run: {
@@ -133,9 +141,9 @@ export function executeRun(
 ): RunResult {
   const { profile, seed, time, faultSchedule, paths } = run;
   let failure: RunFailure | undefined;
-  let isChecked = true;
+  let isHistoryChecked = true;
   try {
-    isChecked = execute();
+    isHistoryChecked = execute();
   } catch (error) {
     const invariant = error instanceof InvariantViolation ? error.invariant : 'assertion';
     const { nowMs: atMs, eventCount: event } = time;
@@ -157,10 +165,10 @@ export function executeRun(
     operations: { ok, failed, unknown },
     faults: faultSchedule.counts,
     paths: paths.sortedPaths,
-    isVacuous: ok < OPERATIONS_MIN || !isChecked,
+    isVacuous: ok < SUCCESSFUL_OPERATIONS_MIN || !isHistoryChecked,
   };
   return { report, failure };
 }
 
-/** Runs one seed. A violation is part of the result, and never thrown. */
+/** Runs one seed. A violation is returned in the result, not thrown. */
 export type RunSeed = (options: RunOptions, mutants: MutantRegistry) => RunResult;

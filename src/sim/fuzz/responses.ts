@@ -1,6 +1,6 @@
 /**
- * Checks the responses to clients: each request gets at most one response, errors have a known code, no two writes have the same
- * index, and a retried command of a session gets the same response as before.
+ * Checks the responses to clients. Each request gets at most one response, and each error has a known code. No two writes are
+ * acknowledged with the same log index. If a client retries a command in a session, it gets the same response as before.
  */
 import { isErrorCode } from '../../lib/errors.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -9,10 +9,10 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { LogIndex } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 
-/** The kind of a successful response, by the kind of the request. */
+/** Maps each kind of request to the kind of its successful response. `operation` stands for a write that changes keys. */
 const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
   operation: 'done',
-  /** The only write that is not an operation is the one that opens a session. */
+  /** Any other write opens a session. */
   write: 'session',
   query: 'read',
   changeMembers: 'ok',
@@ -24,7 +24,7 @@ const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind
 
 export class ResponseChecker {
   readonly #requests: Map<number, Request> = new Map();
-  /** The response to each (session, seq), as text, until the client has acknowledged it. */
+  /** The serialized responses, by session id and then by sequence number. Each is kept until the client has acknowledged it. */
   readonly #responsesBySession: Map<number, Map<number, string>> = new Map();
   /** Maps each log index to a description of the write that was acknowledged with that index. */
   readonly #writesByIndex: Map<LogIndex, string> = new Map();
@@ -56,13 +56,17 @@ export class ResponseChecker {
     }
     const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
-    if (reply.kind !== RESPONSE_KINDS[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
+    if (reply.kind !== RESPONSE_KINDS[kind])
+      fail('one response', `a request of kind ${kind} got a response of kind ${reply.kind}`);
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
     const earlierWrite = this.#writesByIndex.get(reply.index);
     if (earlierWrite !== undefined && earlierWrite !== write)
-      fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${earlierWrite} before`);
+      fail(
+        'exactly once',
+        `${write} was acknowledged with index ${reply.index}, which already belongs to ${earlierWrite}`,
+      );
     this.#writesByIndex.set(reply.index, write);
     if (session !== undefined) this.#checkSameResponse(session, reply);
   }

@@ -3,8 +3,8 @@ import { runCore, runLog, runPaperCore } from './core/run.ts';
 import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
 import type { SeedRange } from './seeds.ts';
 import { type ShrinkResult, shrink } from './shrink.ts';
-import { createNodeRunner } from './simulation.ts';
-import { NO_TOTALS, type Totals, addTotals, createTotals } from './totals.ts';
+import { createSeedRunner } from './simulation.ts';
+import { EMPTY_TOTALS, type Totals, addTotals, createTotals } from './totals.ts';
 import { mutantRegistry } from '../mutants/index.ts';
 
 /** One in this many seeds runs twice, and both runs must have the same events. */
@@ -22,18 +22,18 @@ export interface Batch {
   readonly stopsAtFailure: boolean;
 }
 
-/** Runs one seed. Throws only for an unknown name in `broken`. */
+/** Runs one seed. Throws only if the options name an unknown mutant. */
 export function simulate(profile: ProfileName, options: RunOptions): RunResult {
   if (profile === 'core') return runCore(options, mutantRegistry);
   if (profile === 'log') return runLog(options, mutantRegistry);
   if (profile === 'paper-core') return runPaperCore(options, mutantRegistry);
-  return createNodeRunner(profile)(options, mutantRegistry);
+  return createSeedRunner(profile)(options, mutantRegistry);
 }
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */
 export function runBatch(batch: Batch): Totals {
   const { profile, seeds, broken, rerunEvery, stopsAtFailure } = batch;
-  let totals = NO_TOTALS;
+  let totals = EMPTY_TOTALS;
   for (let seed = seeds.from; seed <= seeds.to; seed++) {
     const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
     const first = simulate(profile, options);
@@ -58,7 +58,7 @@ export function shrinkFailure(
 /** Returns the result of the first run, marked as failed if the second run differs. */
 function checkDeterminism(first: RunResult, second: RunResult): RunResult {
   if (first.failure !== undefined || first.report.hash === second.report.hash) return first;
-  const message = `one run ended with ${first.report.hash} after ${first.report.events} events, the other with ${second.report.hash} after ${second.report.events}`;
+  const message = `one run ended with hash ${first.report.hash} after ${first.report.events} events, the other with hash ${second.report.hash} after ${second.report.events}`;
   const { simulatedMs, events } = first.report;
   const failure = { invariant: 'determinism', message, atMs: simulatedMs, event: events, script: [] };
   return { report: first.report, failure };

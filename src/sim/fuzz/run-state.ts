@@ -1,4 +1,6 @@
-/** The state that the phases of a simulated run share. simulation.ts owns it, and calls the phases in order. */
+/**
+ * The state that the phases of a simulated run share. `Simulation` in simulation.ts implements it, and runs the phases in order.
+ */
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';
@@ -15,14 +17,17 @@ export interface RunState {
   readonly nemesis: Nemesis;
   readonly workload: Workload;
   readonly traffic: TrafficMeter;
-  /** Nodes that still have their data. */
+  /** The nodes whose data directory was not deleted, and that have not stopped permanently because of corruption. */
   readonly intactNodes: readonly NodeId[];
-  /** Nodes that run on an old copy of their disk, and are not checked. */
+  /** The nodes to which the invariants do not apply, because they run on an old copy of their disk. */
   readonly uncheckedNodes: Set<NodeId>;
-  /** Records that a node has lost durable data without noticing. */
+  /** Records that a node has lost durable data, and cannot detect the loss. */
   recordDataLoss(id: NodeId): void;
-  /** From now on clients send requests only to these nodes, and begin no new operations. */
+  /** Makes the clients send requests only to these nodes, and stops them from beginning new operations. */
   restrictClientsTo(nodes: readonly NodeId[]): void;
-  /** Lets the clients continue. Call this whenever a client may have something to do. */
+  /**
+   * Lets the clients send the requests that are due, and schedules the next call. Call this whenever a client may have work to
+   * do.
+   */
   driveClients(): void;
 }

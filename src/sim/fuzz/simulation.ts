@@ -1,7 +1,8 @@
 /**
- * Runs one seed with whole nodes, not only Raft cores. First, clients send requests while all kinds of faults are injected. Next,
- * a majority is healed, and must elect a leader and serve requests. Finally, all nodes are healed, and must converge. Invariants
- * are checked after every turn, and the clients' history is checked for linearizability at the end.
+ * Runs one seed with complete nodes, including storage and the key-value store. First, clients send requests while faults are
+ * injected. Next, a majority is healed, and must elect a leader and serve requests. Finally, all nodes are healed, and must
+ * converge. Invariants are checked after every turn (one iteration of a node's event loop), and the clients' history is checked
+ * for linearizability at the end.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -11,7 +12,7 @@ import { listMembers } from '../../raft/membership.ts';
 import { ResponseChecker } from './responses.ts';
 import { type RunPlan, generateRunPlan } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
-import type { HostResult, NodeHost, NodePlan } from '../engine/host.ts';
+import type { HostResult, NodeHost, SimNodeSettings } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
@@ -37,11 +38,11 @@ const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
   ['corruptionCheck', 'equal states'],
 ]);
 
-type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
-type DownResult = Extract<HostResult, { readonly kind: 'down' }>;
+type RunningNodeResult = Extract<HostResult, { readonly kind: 'up' }>;
+type StoppedNodeResult = Extract<HostResult, { readonly kind: 'down' }>;
 
 /** Returns the function that runs a seed of this profile. */
-export function createNodeRunner(profile: NodeProfile): RunSeed {
+export function createSeedRunner(profile: NodeProfile): RunSeed {
   return (options, mutantRegistry) => {
     const plan = generateRunPlan(profile, options.seed, options.broken);
     const host = new InProcessHost({ seed: plan.node.seed, mutantRegistry });
@@ -49,7 +50,7 @@ export function createNodeRunner(profile: NodeProfile): RunSeed {
   };
 }
 
-/** Executes one run. It calls the phases in order, and checks the invariants after every turn. */
+/** Executes one run. It runs the phases in order, and checks the invariants after every turn. */
 class Simulation implements RunState, SchedulerObserver {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
@@ -68,9 +69,12 @@ class Simulation implements RunState, SchedulerObserver {
   #servingNodes: readonly NodeId[];
   #mayBeginOperations = true;
   readonly uncheckedNodes: Set<NodeId> = new Set();
-  /** Whether a disk has lost durable data. If so, a node that reports a loss violates no invariant. */
+  /**
+   * Whether a fault has made a disk lose durable data. After that, a `logLoss` event is expected and does not count as a
+   * violation.
+   */
   #hasLostData = false;
-  #wakeAtMs = Infinity;
+  #nextClientTickMs = Infinity;
 
   constructor(profile: NodeProfile, options: RunOptions, plan: RunPlan, host: NodeHost) {
     this.profile = profile;
@@ -82,7 +86,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.traffic = new TrafficMeter({ memberCount: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
     const { node, healthyLinks: quality, electionMs } = plan;
     const { seed } = node;
-    const getRaftOverrides = (id: NodeId): NodePlan['raft'] => ({
+    const getRaftOverrides = (id: NodeId): SimNodeSettings['raft'] => ({
       timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
     });
     const scheduler = new Scheduler({
@@ -139,7 +143,7 @@ class Simulation implements RunState, SchedulerObserver {
 
   get intactNodes(): readonly NodeId[] {
     return this.plan.nodes.filter(
-      (id) => !this.nemesis.disks.wipedNodes.has(id) && !this.supervisor.abandonedNodes.has(id),
+      (id) => !this.nemesis.diskFaults.wipedNodes.has(id) && !this.supervisor.abandonedNodes.has(id),
     );
   }
 
@@ -150,7 +154,7 @@ class Simulation implements RunState, SchedulerObserver {
 
   /** Whether the invariants apply to this node. */
   #isChecked(id: NodeId): boolean {
-    return !this.nemesis.disks.wipedNodes.has(id) && !this.uncheckedNodes.has(id);
+    return !this.nemesis.diskFaults.wipedNodes.has(id) && !this.uncheckedNodes.has(id);
   }
 
   restrictClientsTo(nodes: readonly NodeId[]): void {
@@ -167,11 +171,11 @@ class Simulation implements RunState, SchedulerObserver {
     const expiringMs = this.#mayBeginOperations ? this.#expiringKeys.deadlineMs : Infinity;
     const waitMs = Math.min(workload.deadlineMs, expiringMs) - scheduler.nowMs;
     const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_POLL_MS);
-    if (atMs >= this.#wakeAtMs) return;
-    this.#wakeAtMs = atMs;
+    if (atMs >= this.#nextClientTickMs) return;
+    this.#nextClientTickMs = atMs;
     scheduler.schedule(atMs - scheduler.nowMs, () => {
-      if (this.#wakeAtMs !== atMs) return;
-      this.#wakeAtMs = Infinity;
+      if (this.#nextClientTickMs !== atMs) return;
+      this.#nextClientTickMs = Infinity;
       this.driveClients();
     });
   }
@@ -188,7 +192,7 @@ class Simulation implements RunState, SchedulerObserver {
     if (this.#isChecked(node)) this.#invariants.recordStart(node, bootId);
   }
 
-  onTurnFinished(node: NodeId, result: UpResult): void {
+  onTurnFinished(node: NodeId, result: RunningNodeResult): void {
     this.traffic.recordTurn(node, result.messageCount, result.observation.appendedEntries.length);
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
@@ -196,7 +200,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.nemesis.onTurnFinished(node, result.observation);
   }
 
-  #checkTurn(node: NodeId, result: UpResult): void {
+  #checkTurn(node: NodeId, result: RunningNodeResult): void {
     this.#invariants.checkNode(node, result);
     for (const { kind, text } of result.events) {
       const invariant = VIOLATION_EVENTS.get(kind);
@@ -204,14 +208,14 @@ class Simulation implements RunState, SchedulerObserver {
       fail(invariant, `n${node} ${text}`);
     }
     const { scheduler, nemesis } = this;
-    const others = scheduler.nodes.filter(({ id }) => !nemesis.disks.wipedNodes.has(id));
+    const others = scheduler.nodes.filter(({ id }) => !nemesis.diskFaults.wipedNodes.has(id));
     const turn = { diskMs: result.diskMs, appendedCount: result.observation.appendedEntries.length };
     this.#leadership.checkNode(scheduler.node(node), turn, others, scheduler.nowMs);
   }
 
-  onNodeDown(node: NodeId, result: DownResult, isMidTurn: boolean): void {
+  onNodeDown(node: NodeId, result: StoppedNodeResult, isMidTurn: boolean): void {
     const { cause, reason } = result;
-    const isDamaged = this.nemesis.disks.damagedNodes.has(node);
+    const isDamaged = this.nemesis.diskFaults.damagedNodes.has(node);
     if (cause === 'corruption' && !isDamaged)
       fail('durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
     if (this.#isChecked(node)) this.#invariants.recordDown(node, result, isMidTurn);

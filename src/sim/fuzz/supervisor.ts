@@ -14,11 +14,11 @@ export class Supervisor {
   readonly #scheduledNodes: Set<NodeId> = new Set();
   /** Nodes that will never be started again. */
   readonly abandonedNodes: Set<NodeId> = new Set();
-  /** {@link pauseRestarts} increments this number, which cancels all starts that were scheduled before. */
-  #epoch = 0;
+  /** The number of calls of {@link pauseRestarts}. A scheduled start is cancelled if this number has changed in the meantime. */
+  #pauseCount = 0;
   #areRestartsPaused = false;
 
-  /** @param electionMs the unit by which restart delays are scaled */
+  /** @param electionMs the election timeout. Restart delays are proportional to it. */
   constructor(scheduler: Scheduler, { seed, electionMs }: { readonly seed: string; readonly electionMs: number }) {
     this.#scheduler = scheduler;
     this.#electionMs = electionMs;
@@ -28,8 +28,8 @@ export class Supervisor {
   scheduleRestart(id: NodeId): void {
     const random = this.#randomByNode.get(id);
     if (random === undefined || this.#areRestartsPaused || this.#scheduledNodes.has(id)) return;
-    const slowMs = this.#electionMs * (0.2 + 10 * random.fraction() * random.fraction());
-    this.startAfter(id, random.chance(0.4) ? RESTART_MS_MIN : slowMs);
+    const longDelayMs = this.#electionMs * (0.2 + 10 * random.fraction() * random.fraction());
+    this.startAfter(id, random.chance(0.4) ? RESTART_MS_MIN : longDelayMs);
   }
 
   /** Kills a running node shortly after its disk has failed. */
@@ -44,10 +44,10 @@ export class Supervisor {
   }
 
   startAfter(id: NodeId, delayMs: number): void {
-    const epoch = this.#epoch;
+    const pauseCount = this.#pauseCount;
     this.#scheduledNodes.add(id);
     this.#scheduler.schedule(delayMs, () => {
-      if (epoch !== this.#epoch) return;
+      if (pauseCount !== this.#pauseCount) return;
       this.#scheduledNodes.delete(id);
       if (!this.#scheduler.node(id).isUp && !this.abandonedNodes.has(id)) this.#scheduler.start(id);
     });
@@ -57,9 +57,9 @@ export class Supervisor {
     this.#areRestartsPaused = false;
   }
 
-  /** Restarts no nodes from now on, except by {@link startAfter}. */
+  /** Cancels all scheduled starts, and disables automatic restarts. {@link startAfter} can still start a node. */
   pauseRestarts(): void {
-    this.#epoch += 1;
+    this.#pauseCount += 1;
     this.#scheduledNodes.clear();
     this.#areRestartsPaused = true;
   }

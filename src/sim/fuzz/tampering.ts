@@ -1,13 +1,13 @@
 /**
- * Checks two disk faults that no checksum detects. They are injected into a cluster without other faults, so the outcome is
+ * Checks how a cluster handles two disk faults that no checksum detects. There are no other faults, so the outcome is
  * predictable:
  *
  * - An old copy of a data directory is restored. The peers must reject that node.
  * - A log loses its last entries. The leader must replicate them again without a new election, so that the cluster can survive
  * another failure.
  *
- * This file also checks that the current leader repairs a follower's corrupt log. That needs a check of its own, because in other
- * runs a later election would repair the log and hide the bug.
+ * This file also checks that the current leader repairs a follower's corrupt log. Runs with random faults cannot check that,
+ * because a later election would repair the log even if the current leader failed to.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -20,13 +20,13 @@ import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const WRITE_COUNT = 5;
 /** The time limit for each step, in units of the longest election timeout (`2 * electionMs`). */
-const STEP_TIMEOUTS_MAX = 20;
+const STEP_LIMIT_IN_TIMEOUTS = 20;
 
 /** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
 export function checkTampering(run: RunState): void {
   const { plan, scheduler, nemesis, intactNodes } = run;
   const random = new Random(`${plan.node.seed}/tampering`);
-  const isUndamaged = nemesis.disks.damagedNodes.size === 0 && intactNodes.length === plan.nodes.length;
+  const isUndamaged = nemesis.diskFaults.damagedNodes.size === 0 && intactNodes.length === plan.nodes.length;
   if (!isUndamaged || plan.node.voters.length < 3 || random.chance(0.5)) return;
   run.supervisor.pauseRestarts();
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);
@@ -41,7 +41,7 @@ export function checkTampering(run: RunState): void {
  */
 export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
-  if (nemesis.disks.damagedNodes.size > 0) return;
+  if (nemesis.diskFaults.damagedNodes.size > 0) return;
   supervisor.pauseRestarts();
   const { id } = observeLeader(run).raft;
   scheduler.annotate(`depose n${id}, and then corrupt its log`);
@@ -49,22 +49,23 @@ export function corruptDeposedLeader(run: RunState): void {
   for (const other of others) {
     scheduler.network.cut(id, other);
     scheduler.network.cut(other, id);
-    // A request wakes a quiescent node, which would not stand for election otherwise.
+    // An idle node may have stopped its election timer (quiescence). A request restarts the timer.
     scheduler.submit(other, { kind: 'query', query: { kind: 'get', key: 'tampered' } });
   }
   for (let i = 0; i < 4 * WRITE_COUNT; i++)
     scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));
-  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs;
+  const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
   scheduler.network.heal(plan.healthyLinks);
   performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
   scheduler.annotate(
-    nemesis.disks.injectors.corruptLog(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no corruption',
+    nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no corruption',
   );
   scheduler.start(id);
-  // A node that does not know where its log ended abstains from elections until the next term, but it must still catch up.
+  // The node does not know how many entries it has lost, so it abstains from elections until the next term. It must still catch
+  // up with the leader.
   const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
@@ -90,12 +91,12 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   scheduler.start(id);
   performWrites(run);
   if (getMatchIndex(run, id) !== matchIndex)
-    fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
+    fail('durability', `the leader accepted n${id}, although it runs on an old copy of its disk`);
   scheduler.crash(id);
   scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.delete(id);
   scheduler.start(id);
-  awaitConvergence(run, `n${id} is on its own disk again`);
+  awaitConvergence(run, `n${id} runs on its up-to-date disk again`);
 }
 
 function truncateLog(run: RunState, id: NodeId, random: Random): void {
@@ -114,7 +115,7 @@ function truncateLog(run: RunState, id: NodeId, random: Random): void {
   performWrites(run);
 }
 
-/** Runs until all nodes have applied the same log, and may vote. */
+/** Runs until all nodes have applied the same log, and none of them abstains from voting. */
 function awaitConvergence({ scheduler, plan }: RunState, situation: string): void {
   const hasConverged = (): boolean => {
     const { leader } = scheduler;
@@ -128,7 +129,7 @@ function awaitConvergence({ scheduler, plan }: RunState, situation: string): voi
         !observation.isAbstaining,
     );
   };
-  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs;
+  const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasConverged))
     fail('liveness', `${situation}, and after ${withinMs} ms the nodes have not converged`);
 }
@@ -138,7 +139,7 @@ function performWrites({ scheduler, plan }: RunState): void {
   let successCount = 0;
   const sendNextWrite = (): void => {
     const [first] = scheduler.runningNodes;
-    const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
+    const to = scheduler.leader === 0 ? defined(first, 'a running node').id : scheduler.leader;
     const value = String(scheduler.eventCount).padStart(10, '0');
     scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (response) => {
       if (response !== 'lost' && response.kind === 'done') successCount += 1;
@@ -146,14 +147,14 @@ function performWrites({ scheduler, plan }: RunState): void {
     });
   };
   sendNextWrite();
-  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
+  const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => successCount === WRITE_COUNT))
-    fail('liveness', `only ${successCount} of ${WRITE_COUNT} writes were answered in ${withinMs} ms`);
+    fail('liveness', `only ${successCount} of ${WRITE_COUNT} writes succeeded in ${withinMs} ms`);
 }
 
 function observeLeader({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {
   assert(scheduler.leader !== 0, 'A healthy cluster has a leader');
-  return defined(scheduler.node(scheduler.leader).observation, 'a leader that runs');
+  return defined(scheduler.node(scheduler.leader).observation, 'a running leader');
 }
 
 /** Returns the leader's match index for this node. */

@@ -1,4 +1,4 @@
-/** Adds up the reports of many runs. Totals are plain data, so that worker threads can send their totals to be added up too. */
+/** Adds up the reports of many runs. Totals are plain data, so that worker threads can send them to the main thread. */
 import type { RunFailure, RunResult } from './report.ts';
 
 /**
@@ -23,7 +23,7 @@ export interface SeedFailure {
 /** The maximum number of failures to keep. Those with the lowest seeds are kept. */
 const FAILURES_MAX = 100;
 
-export const NO_TOTALS: Totals = {
+export const EMPTY_TOTALS: Totals = {
   seeds: 0,
   simulatedMs: 0,
   events: 0,

@@ -20,7 +20,7 @@ import type { RunPlan } from './generate.ts';
 export interface ClientContext {
   readonly options: Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'>;
   readonly keys: readonly string[];
-  /** The time of the last call or response. */
+  /** The simulated time at which the clients last ran or received a response. */
   readonly nowMs: number;
   /** Sends a request to a node. `onResponse` is called at most once. */
   send(
@@ -31,7 +31,7 @@ export interface ClientContext {
   ): void;
   /** Returns a unique timestamp for the history. */
   nextTimestamp(): bigint;
-  /** Returns an unused process number for the history. */
+  /** Returns an unused process id. As in Jepsen, a process is a client in the history, with at most one open operation. */
   nextProcessId(): number;
   /** Returns a value that was never written. */
   nextValue(): string;
@@ -50,7 +50,7 @@ const SCAN_REQUEST: Request = { kind: 'query', query: SCAN_QUERY };
 type PlannedAction = Action | { readonly kind: 'openSession' };
 
 /** An operation in progress, across all attempts to send it. */
-interface Task {
+interface PendingOperation {
   readonly action: PlannedAction;
   readonly request: Request;
   readonly start: bigint;
@@ -60,70 +60,73 @@ interface Task {
 }
 
 export class WorkloadClient {
-  readonly #workload: ClientContext;
+  readonly #context: ClientContext;
   readonly #random: Random;
   readonly #usesSession: boolean;
   #processId: number;
   #session: { readonly id: number; nextSeq: number } | undefined;
-  #task: Task | undefined;
+  #pendingOperation: PendingOperation | undefined;
   /** Identifies the request in flight, so that late responses to earlier attempts are ignored. */
   #inFlightToken: symbol | undefined;
   /** The leader that the last error reported. */
   #leaderHint: NodeId = 0;
   #lastSeenValues: Map<string, string | undefined> = new Map();
   /** The time at which {@link tick} next has something to do: a timeout, a retry or a new operation. */
-  wakeMs: number = 0;
+  deadlineMs: number = 0;
 
-  constructor(workload: ClientContext, random: Random, usesSession: boolean) {
-    this.#workload = workload;
+  constructor(context: ClientContext, random: Random, usesSession: boolean) {
+    this.#context = context;
     this.#random = random;
     this.#usesSession = usesSession;
-    this.#processId = workload.nextProcessId();
+    this.#processId = context.nextProcessId();
   }
 
   get isIdle(): boolean {
-    return this.#task === undefined;
+    return this.#pendingOperation === undefined;
   }
 
   /**
    * Sends a request or handles a timeout, if one is due.
    *
    * @param runningNodes the nodes that may receive a request
-   * @param mayBegin whether the client may begin a new operation
+   * @param mayBeginOperation whether the client may begin a new operation
    */
-  tick(runningNodes: readonly NodeId[], mayBegin: boolean): void {
-    if (this.#workload.nowMs < this.wakeMs) return;
-    const task = this.#task ?? (mayBegin ? this.#beginTask(this.#generateOperation(), false) : undefined);
-    if (task === undefined) return;
-    if (this.#inFlightToken === undefined) this.#sendAttempt(task, runningNodes);
-    else this.#handleResponse(task, 'lost');
+  tick(runningNodes: readonly NodeId[], mayBeginOperation: boolean): void {
+    if (this.#context.nowMs < this.deadlineMs) return;
+    const pendingOperation =
+      this.#pendingOperation ??
+      (mayBeginOperation ? this.#beginOperation(this.#generateOperation(), false) : undefined);
+    if (pendingOperation === undefined) return;
+    if (this.#inFlightToken === undefined) this.#sendAttempt(pendingOperation, runningNodes);
+    else this.#handleResponse(pendingOperation, 'lost');
   }
 
-  /** Begins one of the reads at the end of a run, which are retried until they succeed. The client must be idle. */
+  /** Begins a final read, which checks a key at the end of a run and is retried until it succeeds. The client must be idle. */
   beginFinalRead(key: string): void {
-    this.#beginTask({ kind: 'get', key, value: undefined }, true);
-    this.wakeMs = this.#workload.nowMs;
+    this.#beginOperation({ kind: 'get', key, value: undefined }, true);
+    this.deadlineMs = this.#context.nowMs;
   }
 
   #generateOperation(): PlannedAction {
     if (this.#usesSession && this.#session === undefined) return { kind: 'openSession' };
     const random = this.#random;
-    const { keys, options } = this.#workload;
+    const { keys, options } = this.#context;
     const key = random.pick(keys);
-    const roll = random.int(0, 99);
-    if (roll < 30) return { kind: 'get', key, value: undefined };
-    if (roll < 36 && options.hasScans) return createScan(keys, new Map());
-    if (roll < 46) return { kind: 'delete', key, existed: undefined };
-    const value = this.#workload.nextValue();
-    if (roll < 66) return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
+    const percentile = random.int(0, 99);
+    if (percentile < 30) return { kind: 'get', key, value: undefined };
+    if (percentile < 36 && options.hasScans) return createScan(keys, new Map());
+    if (percentile < 46) return { kind: 'delete', key, existed: undefined };
+    const value = this.#context.nextValue();
+    if (percentile < 66)
+      return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
     return { kind: 'set', key, value };
   }
 
-  #beginTask(action: PlannedAction, isFinalRead: boolean): Task {
+  #beginOperation(action: PlannedAction, isFinalRead: boolean): PendingOperation {
     const request = this.#buildRequest(action);
-    const start = this.#workload.nextTimestamp();
-    this.#task = { action, request, start, isFinalRead, attempts: 0, mayHaveApplied: false };
-    return this.#task;
+    const start = this.#context.nextTimestamp();
+    this.#pendingOperation = { action, request, start, isFinalRead, attempts: 0, mayHaveApplied: false };
+    return this.#pendingOperation;
   }
 
   #buildRequest(action: PlannedAction): Request {
@@ -135,85 +138,88 @@ export class WorkloadClient {
       case 'get':
         return { kind: 'query', query: { kind: 'get', key: textToLatin1(action.key) } };
       case 'delete':
-        return createWriteRequest(createDelete(textToLatin1(action.key)), this.#nextSessionTag());
+        return createWriteRequest(createDelete(textToLatin1(action.key)), this.#nextCommandSession());
       case 'set':
         return createWriteRequest(
           createPut(textToLatin1(action.key), textToLatin1(action.value)),
-          this.#nextSessionTag(),
+          this.#nextCommandSession(),
         );
       case 'cas': {
         const expected = action.expected === undefined ? undefined : textToLatin1(action.expected);
         const put = createCas(textToLatin1(action.key), expected, textToLatin1(action.value));
-        return createWriteRequest({ ...put, prevKv: true }, this.#nextSessionTag());
+        return createWriteRequest({ ...put, prevKv: true }, this.#nextCommandSession());
       }
       default:
         return unreachable(action);
     }
   }
 
-  #nextSessionTag(): CommandSession | undefined {
+  /** Returns the session id and the next sequence number for a write, or undefined if the client has no session. */
+  #nextCommandSession(): CommandSession | undefined {
     const session = this.#session;
     if (session === undefined) return undefined;
     const seq = session.nextSeq++;
     return { id: session.id, seq, ackedBelow: seq };
   }
 
-  #sendAttempt(task: Task, runningNodes: readonly NodeId[]): void {
-    const { nowMs, options } = this.#workload;
+  #sendAttempt(pendingOperation: PendingOperation, runningNodes: readonly NodeId[]): void {
+    const { nowMs, options } = this.#context;
     const hintedNode = runningNodes.includes(this.#leaderHint) ? this.#leaderHint : undefined;
     const node = hintedNode ?? runningNodes[this.#random.int(0, runningNodes.length - 1)];
     this.#leaderHint = 0;
     if (node === undefined) {
-      this.wakeMs = nowMs + BACKOFF_MS_MAX;
+      this.deadlineMs = nowMs + BACKOFF_MS_MAX;
       return;
     }
-    task.attempts += 1;
-    this.wakeMs = nowMs + options.clientTimeoutMs;
+    pendingOperation.attempts += 1;
+    this.deadlineMs = nowMs + options.clientTimeoutMs;
     const token = Symbol('request');
     this.#inFlightToken = token;
     const onResponse = (response: ClientResponse): void => {
-      if (this.#inFlightToken === token) this.#handleResponse(task, response);
+      if (this.#inFlightToken === token) this.#handleResponse(pendingOperation, response);
     };
-    this.#workload.send(node, task.request, onResponse, {
+    this.#context.send(node, pendingOperation.request, onResponse, {
       forward: this.#random.chance(0.7),
       retryInNodeSession: true,
     });
   }
 
   /** Handles a response. `lost` means that the node crashed, or that the client timed out. */
-  #handleResponse(task: Task, response: ClientResponse): void {
+  #handleResponse(pendingOperation: PendingOperation, response: ClientResponse): void {
     this.#inFlightToken = undefined;
     if (response === 'lost') {
-      task.mayHaveApplied = true;
-      this.#retry(task);
-    } else if (response.kind === 'error') this.#handleError(task, response);
-    else this.#handleSuccess(task, response);
+      pendingOperation.mayHaveApplied = true;
+      this.#retry(pendingOperation);
+    } else if (response.kind === 'error') this.#handleError(pendingOperation, response);
+    else this.#handleSuccess(pendingOperation, response);
   }
 
-  #handleError(task: Task, reply: Extract<Reply, { kind: 'error' }>): void {
-    if (reply.code === 'unknown') task.mayHaveApplied = true;
+  #handleError(pendingOperation: PendingOperation, reply: Extract<Reply, { kind: 'error' }>): void {
+    if (reply.code === 'unknown') pendingOperation.mayHaveApplied = true;
     if (reply.code === 'session_expired') {
       this.#session = undefined;
-      return this.#giveUp(task);
+      return this.#giveUp(pendingOperation);
     }
     this.#leaderHint = reply.leader?.id ?? 0;
-    this.#retry(task);
+    this.#retry(pendingOperation);
   }
 
   /** Retries the operation if that is safe, and otherwise ends it. */
-  #retry(task: Task): void {
+  #retry(pendingOperation: PendingOperation): void {
     const isRetrySafe =
-      !isWrite(task.action) || !task.mayHaveApplied || decodeWriteOperation(task.request)?.session !== undefined;
-    if (isRetrySafe && (task.isFinalRead || task.attempts < ATTEMPTS_MAX))
-      this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
-    else this.#giveUp(task);
+      !isWrite(pendingOperation.action) ||
+      !pendingOperation.mayHaveApplied ||
+      decodeWriteOperation(pendingOperation.request)?.session !== undefined;
+    if (isRetrySafe && (pendingOperation.isFinalRead || pendingOperation.attempts < ATTEMPTS_MAX))
+      this.deadlineMs = this.#context.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
+    else this.#giveUp(pendingOperation);
   }
 
-  #handleSuccess(task: Task, reply: Reply): void {
-    const { action } = task;
+  #handleSuccess(pendingOperation: PendingOperation, reply: Reply): void {
+    const { action } = pendingOperation;
     if (action.kind === 'openSession') {
       if (reply.kind === 'session') this.#session = { id: reply.id, nextSeq: 1 };
-      return this.#startThinkTime();
+      return this.#pauseBeforeNextOperation();
     }
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (action.kind === 'txn' && result?.kind === 'page') {
@@ -223,12 +229,13 @@ export class WorkloadClient {
           decodeUtf8Lossy(keyValue.value),
         ]),
       );
-      return this.#recordSuccess(task, createScan(this.#workload.keys, values));
+      return this.#recordSuccess(pendingOperation, createScan(this.#context.keys, values));
     }
-    if (action.kind === 'get' && result?.kind === 'get') return this.#endRead(task, action.key, result.keyValue);
+    if (action.kind === 'get' && result?.kind === 'get')
+      return this.#endRead(pendingOperation, action.key, result.keyValue);
     if (action.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
-      this.#endRead(task, action.key, result.previous);
+      this.#endRead(pendingOperation, action.key, result.previous);
       if (this.#lastSeenValues.get(action.key) !== action.expected) return;
       fail(
         'state machine safety',
@@ -237,46 +244,46 @@ export class WorkloadClient {
     }
     if (action.kind === 'delete' && result?.kind === 'deleteRange') {
       this.#lastSeenValues.set(action.key, undefined);
-      return this.#recordSuccess(task, { ...action, existed: result.deleted > 0 });
+      return this.#recordSuccess(pendingOperation, { ...action, existed: result.deleted > 0 });
     }
     if ((action.kind === 'set' || action.kind === 'cas') && result?.kind === 'put') {
       this.#lastSeenValues.set(action.key, action.value);
-      return this.#recordSuccess(task, action.kind === 'cas' ? { ...action, swapped: true } : action);
+      return this.#recordSuccess(pendingOperation, action.kind === 'cas' ? { ...action, swapped: true } : action);
     }
-    task.mayHaveApplied = true;
-    this.#giveUp(task);
+    pendingOperation.mayHaveApplied = true;
+    this.#giveUp(pendingOperation);
   }
 
   /** Ends an operation that has read a key. */
-  #endRead(task: Task, key: string, keyValue: KeyValue | undefined): void {
+  #endRead(pendingOperation: PendingOperation, key: string, keyValue: KeyValue | undefined): void {
     const value = keyValue && decodeUtf8Lossy(keyValue.value);
     this.#lastSeenValues.set(key, value);
-    this.#recordSuccess(task, { kind: 'get', key, value });
+    this.#recordSuccess(pendingOperation, { kind: 'get', key, value });
   }
 
-  #recordSuccess({ start }: Task, completedAction: Action): void {
-    const end = this.#workload.nextTimestamp();
-    this.#workload.record({ process: this.#processId, action: completedAction, start, end, outcome: 'ok' });
-    this.#startThinkTime();
+  #recordSuccess({ start }: PendingOperation, completedAction: Action): void {
+    const end = this.#context.nextTimestamp();
+    this.#context.record({ process: this.#processId, action: completedAction, start, end, outcome: 'ok' });
+    this.#pauseBeforeNextOperation();
   }
 
   /** Ends an operation without success. */
-  #giveUp({ action, start, mayHaveApplied }: Task): void {
+  #giveUp({ action, start, mayHaveApplied }: PendingOperation): void {
     if (action.kind !== 'openSession') {
       const outcome: Outcome = mayHaveApplied && isWrite(action) ? 'unknown' : 'fail';
-      const end = outcome === 'fail' ? this.#workload.nextTimestamp() : undefined;
-      this.#workload.record({ process: this.#processId, action, start, end, outcome });
+      const end = outcome === 'fail' ? this.#context.nextTimestamp() : undefined;
+      this.#context.record({ process: this.#processId, action, start, end, outcome });
     }
     // The operation may still take effect. A process in the history has at most one open operation, so the client continues under
     // a new process id.
-    if (mayHaveApplied) this.#processId = this.#workload.nextProcessId();
-    this.#startThinkTime();
+    if (mayHaveApplied) this.#processId = this.#context.nextProcessId();
+    this.#pauseBeforeNextOperation();
   }
 
-  #startThinkTime(): void {
-    this.#task = undefined;
-    const { nowMs, options } = this.#workload;
-    this.wakeMs = nowMs + this.#random.int(0, options.thinkMsMax);
+  #pauseBeforeNextOperation(): void {
+    this.#pendingOperation = undefined;
+    const { nowMs, options } = this.#context;
+    this.deadlineMs = nowMs + this.#random.int(0, options.thinkMsMax);
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * The simulated clients of a run. They share only a few keys, so that their operations conflict. The workload sends requests
- * through a function, and is independent of the scheduler.
+ * The simulated clients of a run. They all use the same few keys, so that their operations conflict. The workload does not depend
+ * on the scheduler, because it sends requests through the `send` option.
  */
 import { checkHistory } from '../linearizability/check.ts';
 import { HistoryClock, type Operation } from '../linearizability/history.ts';
@@ -37,12 +37,12 @@ export class Workload implements ClientContext {
   readonly counts: { ok: number; failed: number; unknown: number } = { ok: 0, failed: 0, unknown: 0 };
   readonly #clients: readonly WorkloadClient[];
   readonly #clock: HistoryClock = new HistoryClock();
-  /** The time of the last call or response. */
+  /** The simulated time at which the clients last ran or received a response. */
   nowMs = 0;
   #processCount = 0;
   #valueCount = 0;
   /** The keys that are left for the final reads. Undefined until {@link beginFinalReads} is called. */
-  #finalKeys: string[] | undefined;
+  #keysLeftToRead: string[] | undefined;
 
   constructor(options: WorkloadOptions) {
     this.options = options;
@@ -56,32 +56,32 @@ export class Workload implements ClientContext {
 
   /** Whether no operation is pending and no final read is left. */
   get isIdle(): boolean {
-    return (this.#finalKeys ?? []).length === 0 && this.#clients.every((client) => client.isIdle);
+    return (this.#keysLeftToRead ?? []).length === 0 && this.#clients.every((client) => client.isIdle);
   }
 
   /** The time at which {@link tick} next has something to do. */
   get deadlineMs(): number {
-    return Math.min(...this.#clients.map(({ wakeMs }) => wakeMs));
+    return Math.min(...this.#clients.map(({ deadlineMs }) => deadlineMs));
   }
 
   /**
    * Lets every client send a request or handle a timeout, if one is due.
    *
    * @param runningNodes the nodes that clients may use
-   * @param mayBegin whether clients may begin new operations
+   * @param mayBeginOperations whether clients may begin new operations
    */
-  tick(runningNodes: readonly NodeId[], mayBegin: boolean): void {
+  tick(runningNodes: readonly NodeId[], mayBeginOperations: boolean): void {
     this.nowMs = this.options.nowMs();
     for (const client of this.#clients) {
-      const key = client.isIdle ? this.#finalKeys?.pop() : undefined;
+      const key = client.isIdle ? this.#keysLeftToRead?.pop() : undefined;
       if (key !== undefined) client.beginFinalRead(key);
-      client.tick(runningNodes, mayBegin && this.#finalKeys === undefined);
+      client.tick(runningNodes, mayBeginOperations && this.#keysLeftToRead === undefined);
     }
   }
 
   /** Stops the random operations, and makes the clients read every key once more, so that lost writes are found. */
   beginFinalReads(): void {
-    this.#finalKeys ??= this.keys.toReversed();
+    this.#keysLeftToRead ??= this.keys.toReversed();
   }
 
   /** Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to decide. */
@@ -121,7 +121,7 @@ export class Workload implements ClientContext {
   record(operation: Operation): void {
     const { action, outcome } = operation;
     this.counts[outcome === 'fail' ? 'failed' : outcome] += 1;
-    // A read without a response does not matter to the check.
+    // A read without a response cannot affect linearizability, so it is left out of the history.
     if (outcome === 'ok' || isWrite(action)) this.history.push(operation);
   }
 }

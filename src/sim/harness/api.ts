@@ -3,10 +3,11 @@ import type { RemoteClient } from '../../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * The number of runs, regardless of how long they take. The first runs have no faults. Each of the following runs has a single
-   * fault at one fault point, which is a place where a process waits: the process is paused, is killed or loses a response there.
-   * Later runs have several random faults, which are generated from the run's seed. By default, there are enough runs to try all
-   * fault points, and more if time remains.
+   * The number of runs, regardless of how long they take. By default, there are enough runs to try all fault points, and more if
+   * time remains. A fault point is a place where a process waits.
+   *
+   * The first runs have no faults. Each of the following runs pauses a process, kills it or drops its response at one fault
+   * point. The remaining runs have several random faults, which are generated from the run's seed.
    */
   readonly seeds?: number;
   /**
@@ -50,7 +51,7 @@ export interface FaultControls {
   rejoin(): void;
 }
 
-/** The argument of a simulated process's function. */
+/** The argument that `spawn()` passes to the function that a process runs. */
 export interface ProcessContext {
   readonly name: string;
   /** The process's own client. In a simulation, `connect()` also returns a client of the simulated store. */
@@ -67,7 +68,7 @@ export interface SpawnOptions {
 
 export interface SimulatedProcess extends FaultControls {
   readonly name: string;
-  /** Resolves when the function of the process has returned. */
+  /** Resolves when the function that was passed to `spawn()` has returned. */
   readonly done: Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** Records the events of a run as its processes see them: their requests and responses, their output, and the faults. */
+/** Records the events of a run: the requests, responses and output of each process, and the injected faults. */
 import { describeCommand } from '../../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -81,10 +81,10 @@ export class EventLog {
   }
 
   /**
-   * Returns the fault injection point of each step of a process. A point is identified by the request that has just completed and
-   * the request before it. Numbers in the requests are ignored, so all iterations of a loop share the same points.
+   * Returns a label for the fault point at each step of a process. The label consists of the request that has just completed and
+   * the request before it. Numbers in the requests are ignored, so all iterations of a loop share the same fault points.
    */
-  listInjectionPoints(processName: string): readonly string[] {
+  listFaultPoints(processName: string): readonly string[] {
     let previousLabel = '';
     return this.#entries.flatMap(({ source, event }) => {
       if (source !== processName || event.kind !== 'step') return [];
@@ -105,7 +105,7 @@ export class EventLog {
       ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[index]));
     const i = this.#entries.findIndex(isDifferent);
     const firstDifference = this.#entries[i] ?? other.#entries[this.#entries.length];
-    return `${summarizeEntry(firstDifference)} against ${summarizeEntry(other.#entries[i])}`;
+    return `one run has ${summarizeEntry(firstDifference)} where the other has ${summarizeEntry(other.#entries[i])}`;
   }
 }
 
@@ -122,7 +122,7 @@ function serializeEvent(event: ProcessEvent): string {
 }
 
 function summarizeEntry(entry: LoggedEvent | undefined): string {
-  if (entry === undefined) return 'the end';
+  if (entry === undefined) return 'no more events';
   const { atMs, source, event } = entry;
   const text =
     event.kind === 'text' ? event.text : event.request === undefined ? TIMER_LABEL : formatRequest(event.request);
@@ -142,7 +142,7 @@ export function formatEvent(event: ProcessEvent): string {
   }
   if (reply.kind !== 'done') return requestText;
   if (!isConditionUnmet(reply.result)) return requestText;
-  return requestText.startsWith('locks ') ? '' : `${requestText} → refused: something else is there`;
+  return requestText.startsWith('locks ') ? '' : `${requestText} → refused: the condition does not hold`;
 }
 
 /** Returns whether the condition of an operation did not hold. */
@@ -195,16 +195,16 @@ function formatOperation(operation: Operation): string {
   const [firstCompare] = operation.compares;
   const [firstStep] = operation.success;
   if (firstCompare?.kind !== 'createRevision' || firstStep === undefined)
-    return operation.success.map(formatStep).join(', ');
+    return operation.success.map(formatTxnStep).join(', ');
   const lockName = formatData(firstCompare.range.start);
   if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start)
     return firstCompare.operand === 0 ? `locks ${lockName}` : '';
   if (firstStep.kind === 'deleteRange' && firstStep.range.start === firstCompare.range.start)
     return `frees ${lockName}`;
-  return `${operation.success.map(formatStep).join(', ')} with ${lockName}`;
+  return `${operation.success.map(formatTxnStep).join(', ')} with ${lockName}`;
 }
 
-function formatStep(step: TxnStep): string {
+function formatTxnStep(step: TxnStep): string {
   return step.kind === 'range' ? formatQuery(step) : formatOperation(step);
 }
 

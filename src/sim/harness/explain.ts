@@ -12,7 +12,7 @@ interface RerunContext {
   readonly rerun: (faultNames?: ReadonlySet<string>, shouldRecordEvents?: boolean) => Promise<RunResult>;
   /** The real resources that the run used, with the source lines that opened them (see `RealResources`). */
   readonly resourceLocations: ReadonlySet<string>;
-  /** Whether the run has a single fault, and is known to pass without it. */
+  /** Whether the run has exactly one fault. Such a run is known to pass without the fault, so there is nothing to minimize. */
   readonly hasSingleFault: boolean;
 }
 
@@ -37,7 +37,7 @@ export async function explainFailure(
       ? 'without faults'
       : `with ${faultNames.length}${totalText} fault${faultNames.length === 1 && totalText === '' ? '' : 's'}`;
   const resourcesText =
-    resourceLocations.size === 0 ? '' : `It uses something real:\n${formatList(resourceLocations)}\n\n`;
+    resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
   return appendToError(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${faultsText}:
@@ -45,7 +45,7 @@ export async function explainFailure(
 ${failureTrace.lines.join('\n')}
 
 ${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
-Watch the store:       npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
+Replay the run:        npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
 `,
   );
 }
@@ -62,7 +62,7 @@ async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']
     chunkSize > 0;
     chunkSize = Math.min(Math.floor(chunkSize / 2), neededFaults.length)
   ) {
-    // The last faults are removed first, because most of them began after the damage was done.
+    // The last faults are removed first, because they usually began after the bug had already been triggered.
     for (let end = neededFaults.length; end > 0; end -= chunkSize) {
       const fewerFaults = [...neededFaults.slice(0, Math.max(0, end - chunkSize)), ...neededFaults.slice(end)];
       const result = await rerun(new Set(fewerFaults));
@@ -100,11 +100,11 @@ export function describeNondeterminism(
   const reason =
     resourceLocations.size === 0
       ? `${NONDETERMINISM_HINT}.`
-      : `It uses something real:\n${formatList(resourceLocations)}`;
-  return `Seed ${seed} cannot be repeated: one run has ${firstRun.log.describeDifference(secondRun.log)}.\n${reason}\n`;
+      : `The test uses real resources:\n${formatResourceList(resourceLocations)}`;
+  return `Seed ${seed} is not deterministic: ${firstRun.log.describeDifference(secondRun.log)}.\n${reason}\n`;
 }
 
-export function formatList(resourceLocations: ReadonlySet<string>): string {
+export function formatResourceList(resourceLocations: ReadonlySet<string>): string {
   return [...resourceLocations].map((location) => `  ${location}`).join('\n');
 }
 

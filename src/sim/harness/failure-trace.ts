@@ -50,14 +50,14 @@ export class FailureTrace {
       lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${source.padEnd(8)} ${indentedText}`);
     }
     const hiddenCount = lines.length - LINES_SHOWN;
-    return hiddenCount <= 0 ? lines : [`  … ${hiddenCount} lines before`, ...lines.slice(-LINES_SHOWN)];
+    return hiddenCount <= 0 ? lines : [`  … ${hiddenCount} earlier lines omitted`, ...lines.slice(-LINES_SHOWN)];
   }
 }
 
 /**
- * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that moves
- * to an earlier position takes the time of the line that then follows it. That time is the best known upper bound on when the
- * request was executed.
+ * Sorts requests into the order in which the store executed them, because responses can arrive out of order. If a request is
+ * moved before another line, it is shown with that line's time, which is the latest time at which the request can have been
+ * executed.
  */
 function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];

@@ -6,7 +6,10 @@ import type { IdGenerator } from './ids.ts';
 
 /** The environment of a simulated process. */
 export interface ProcessEnvironment {
-  /** Generates the random numbers on which a program bases its decisions. They are the same in every run of a seed. */
+  /**
+   * Generates the random numbers that affect what a program does, such as the jitter of a retry. They are the same in every run
+   * of a seed.
+   */
   readonly random: Random;
   /** Generates random ids, which differ from run to run. */
   readonly ids: IdGenerator;
@@ -35,8 +38,8 @@ export type Fake = (
 export type Fakes = Readonly<Record<string, Fake>>;
 
 /**
- * A request for random data is assumed to be for an id if it asks for at least `ID_LENGTH_MIN` array elements and `ID_BYTES_MIN`
- * bytes. A shorter request is assumed to be for a decision (see `ProcessEnvironment`).
+ * Random data is assumed to be an id, and comes from `ProcessEnvironment.ids`, if it has at least `ID_LENGTH_MIN` array elements
+ * and `ID_BYTES_MIN` bytes. Shorter data comes from `ProcessEnvironment.random`.
  */
 const ID_LENGTH_MIN = 3;
 const ID_BYTES_MIN = 4;

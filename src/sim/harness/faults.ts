@@ -11,34 +11,37 @@ import { Random } from '../../lib/random.ts';
 import { type LockHolder, LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
 import { type EventLog, TIMER_LABEL } from './event-log.ts';
-import type { SimulatedStore } from './simulated-store.ts';
+import type { HarnessCluster } from './simulated-store.ts';
 import type { FaultTarget } from './target.ts';
 
-/** Maps the method that starts a fault to the fault's description, the method that ends it, and its longest duration. */
+/**
+ * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one that ends it.
+ */
 const FAULTS = {
-  freeze: { text: 'is paused', end: 'thaw', durationMsMax: 40_000 },
-  crash: { text: 'is killed, and down', end: 'restart', durationMsMax: 10_000 },
-  // An isolation is shorter than a client's timeout, and leaves time for an election.
-  isolate: { text: 'is cut off', end: 'rejoin', durationMsMax: 5000 },
-  skew: { text: 'has a wrong clock', end: 'resetClock', durationMsMax: 40_000 },
+  freeze: { text: 'is paused', endMethod: 'thaw', durationMsMax: 40_000 },
+  crash: { text: 'is killed and stays down', endMethod: 'restart', durationMsMax: 10_000 },
+  // A process is isolated for less than its client's timeout, so that enough time remains for an election before a request times
+  // out.
+  isolate: { text: 'is cut off', endMethod: 'rejoin', durationMsMax: 5000 },
+  skew: { text: 'has a wrong clock', endMethod: 'resetClock', durationMsMax: 40_000 },
 } as const;
 type FaultKind = keyof typeof FAULTS;
 const FAULT_KINDS = ['freeze', 'crash', 'isolate', 'skew'] as const;
 
 /** A fault of one process, just before one of its steps. */
 export interface SingleFault {
-  readonly process: string;
-  /** Steps are counted from 1, and only until the process first restarts. */
+  readonly processName: string;
+  /** The number of the step, counted from 1. Only the steps before the process's first restart are counted. */
   readonly step: number;
-  readonly fault: FaultKind;
+  readonly faultKind: FaultKind;
   readonly durationMs: number;
 }
 
-/** A fault that outlasts the longest lock that the process holds at that step. */
-export interface LongFault extends SingleFault {
+/** A single fault that lasts longer than the longest TTL of the locks that the process holds at that step. */
+export interface LockOutlastingFault extends SingleFault {
   /**
-   * Shorter durations to try if the test ends before the fault does, longest first. The list has one duration for each lock with
-   * a shorter TTL, and a final duration that ignores locks.
+   * Shorter durations to try if the test ends before the fault does, longest first. There is one duration for each lock with a
+   * shorter TTL. The last duration outlasts no lock.
    */
   readonly fallbackDurationsMs: readonly number[];
 }
@@ -49,25 +52,25 @@ export interface LongFault extends SingleFault {
  */
 export type FaultPlan =
   | { readonly kind: 'none' }
-  | { readonly kind: 'single'; readonly single: SingleFault }
-  | { readonly kind: 'seed'; readonly seed: number; readonly faultNames: ReadonlySet<string> | undefined };
+  | { readonly kind: 'single'; readonly singleFault: SingleFault }
+  | { readonly kind: 'random'; readonly seed: number; readonly faultNames: ReadonlySet<string> | undefined };
 
 /**
  * Returns whether faults are also injected into the store's nodes. This is the case in about half of the runs with random faults.
  */
 export function hasNodeFaults(plan: FaultPlan): boolean {
-  return plan.kind === 'seed' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
+  return plan.kind === 'random' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
 }
 
 const DURATION_MS_MIN = 5;
 /** The maximum number of steps before a process's next fault. The actual number is chosen on a logarithmic scale. */
-const STEPS_MAX = 150;
+const STEPS_BETWEEN_FAULTS_MAX = 150;
 const NODE_FAULT_GAP_MS = 4000;
 const NODE_FAULT_MS_MAX = 4000;
 /** The minimum time between two node faults, which lets the node catch up. */
 const NODE_RECOVERY_MS = 1000;
 
-/** The next fault of a process, which is valid until the process restarts. */
+/** The next fault of a process. It is planned again if the process restarts. */
 interface PlannedFault {
   readonly bootId: number;
   /** Counts the faults since the process last started, from 1. */
@@ -82,9 +85,9 @@ interface FaultDependencies {
 }
 
 export class FaultInjector {
-  readonly injectedNames: string[] = [];
+  readonly injectedFaultNames: string[] = [];
   readonly #plan: FaultPlan;
-  readonly #store: SimulatedStore;
+  readonly #firstCluster: HarnessCluster;
   readonly #dependencies: FaultDependencies;
   /**
    * The kinds of faults in this run. Using a random subset finds bugs that the other kinds would hide (Groce et al., "Swarm
@@ -97,9 +100,9 @@ export class FaultInjector {
   /** The total duration of the injected faults. The test may wait this much longer before it counts as hanging. */
   totalDurationMs = 0;
 
-  constructor(plan: FaultPlan, store: SimulatedStore, dependencies: FaultDependencies) {
+  constructor(plan: FaultPlan, firstCluster: HarnessCluster, dependencies: FaultDependencies) {
     this.#plan = plan;
-    this.#store = store;
+    this.#firstCluster = firstCluster;
     this.#dependencies = dependencies;
     const random = this.#createRandom('kinds');
     const kinds = FAULT_KINDS.filter(() => random.chance(0.6));
@@ -113,9 +116,9 @@ export class FaultInjector {
     if (this.#hasEnded || plan.kind === 'none' || supervised.isDone) return;
     const { name, bootId, process } = supervised;
     if (plan.kind === 'single') {
-      const { single } = plan;
-      if (name === single.process && bootId === 1 && process.stepCount === single.step)
-        this.#inject(supervised, single.fault, single.durationMs, `${name}.${single.step}`);
+      const { singleFault } = plan;
+      if (name === singleFault.processName && bootId === 1 && process.stepCount === singleFault.step)
+        this.#inject(supervised, singleFault.faultKind, singleFault.durationMs, `${name}.${singleFault.step}`);
       return;
     }
     let plannedFault = this.#plannedFaults.get(supervised);
@@ -124,7 +127,8 @@ export class FaultInjector {
     const { faultNumber, random } = plannedFault;
     this.#planNext(supervised, faultNumber + 1);
     const fault = random.pick(this.#kinds);
-    const ttlMs = fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
+    const ttlMs =
+      fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
     const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
     if (fault !== 'crash' || supervised.restarts)
@@ -143,13 +147,13 @@ export class FaultInjector {
   }
 
   #createRandom(purpose: string): Random {
-    return new Random(`${this.#plan.kind === 'seed' ? this.#plan.seed : 0}/faults/${purpose}`);
+    return new Random(`${this.#plan.kind === 'random' ? this.#plan.seed : 0}/faults/${purpose}`);
   }
 
   #planNext(supervised: SupervisedProcess, faultNumber: number): PlannedFault {
     const { name, bootId, process } = supervised;
     const random = this.#createRandom(`${name}${bootId}.${faultNumber}`);
-    const atStep = process.stepCount + Math.floor(STEPS_MAX ** random.fraction());
+    const atStep = process.stepCount + Math.floor(STEPS_BETWEEN_FAULTS_MAX ** random.fraction());
     const plannedFault = { bootId, faultNumber, atStep, random };
     this.#plannedFaults.set(supervised, plannedFault);
     return plannedFault;
@@ -159,10 +163,10 @@ export class FaultInjector {
   #injectNodeFaults(random: Random): void {
     const gapMs = NODE_FAULT_GAP_MS * random.pick([0.25, 1, 1, 4]);
     const scheduleNextFault = (faultNumber: number, minDelayMs: number): void =>
-      this.#store.setAlarm(minDelayMs - Math.log(1 - random.fraction()) * gapMs, () => {
+      this.#firstCluster.setAlarm(minDelayMs - Math.log(1 - random.fraction()) * gapMs, () => {
         if (this.#hasEnded) return;
         const faultRandom = this.#createRandom(`node.${faultNumber}`);
-        const nodes = this.#store.clusters.flatMap((cluster) => cluster.nodes);
+        const nodes = this.#firstCluster.clusters.flatMap((cluster) => cluster.nodes);
         const leader = faultRandom.chance(0.5) ? nodes.find(({ isLeader }) => isLeader) : undefined;
         const durationMs = 100 + faultRandom.fraction() * NODE_FAULT_MS_MAX;
         this.#inject(
@@ -177,23 +181,23 @@ export class FaultInjector {
   }
 
   #inject(target: FaultTarget, fault: FaultKind, durationMs: number, name: string): void {
-    if (this.#plan.kind === 'seed' && this.#plan.faultNames?.has(name) === false) return;
-    this.injectedNames.push(name);
-    const { text, end } = FAULTS[fault];
+    if (this.#plan.kind === 'random' && this.#plan.faultNames?.has(name) === false) return;
+    this.injectedFaultNames.push(name);
+    const { text, endMethod } = FAULTS[fault];
     this.totalDurationMs += durationMs;
     this.#dependencies.log(`${target.name} ${text} for ${Math.round(durationMs)} ms`);
     target[fault]();
     const endFault = (): void => {
-      if (this.#endCallbacks.delete(endFault)) target[end]();
+      if (this.#endCallbacks.delete(endFault)) target[endMethod]();
     };
     this.#endCallbacks.add(endFault);
-    this.#store.setAlarm(Math.round(durationMs), endFault);
+    this.#firstCluster.setAlarm(Math.round(durationMs), endFault);
   }
 }
 
 /**
- * The time by which a fault outlasts the locks that its process holds. If the process holds no known lock, a single fault still
- * lasts this long, because the process may hold a short lock in another service.
+ * A fault lasts this much longer than the TTLs of the locks that its process holds. If the process holds no known lock, a single
+ * fault still lasts this long, because the process may hold a short-lived lock in another service.
  */
 const LOCK_EXPIRY_MARGIN_MS = 2000;
 
@@ -206,20 +210,20 @@ const LOCK_EXPIRY_MARGIN_MS = 2000;
 export function listSingleFaults(
   log: EventLog,
   processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[],
-): readonly LongFault[] {
-  return (['freeze', 'crash', 'isolate'] as const).flatMap((fault) =>
+): readonly LockOutlastingFault[] {
+  return (['freeze', 'crash', 'isolate'] as const).flatMap((faultKind) =>
     processes.flatMap(({ name, restarts }) => {
-      if (fault === 'crash' && !restarts) return [];
-      const injectionPoints = log.listInjectionPoints(name);
+      if (faultKind === 'crash' && !restarts) return [];
+      const faultPoints = log.listFaultPoints(name);
       // A step that was caused by a timer has no response to lose.
-      const selectedPoints = [...new Set(injectionPoints)].filter(
-        (point) => fault !== 'isolate' || !point.endsWith(TIMER_LABEL),
+      const selectedPoints = [...new Set(faultPoints)].filter(
+        (point) => faultKind !== 'isolate' || !point.endsWith(TIMER_LABEL),
       );
-      const steps = selectedPoints.map((point) => injectionPoints.indexOf(point) + 1);
+      const steps = selectedPoints.map((point) => faultPoints.indexOf(point) + 1);
       return computeDurations(log, name, steps).map((durationsMs, i) => {
         const [durationMs = 0, ...fallbackDurationsMs] =
-          fault === 'isolate' ? [Math.min(FAULTS.isolate.durationMsMax, durationsMs[0] ?? 0)] : durationsMs;
-        return { process: name, step: at(steps, i), fault, durationMs, fallbackDurationsMs };
+          faultKind === 'isolate' ? [Math.min(FAULTS.isolate.durationMsMax, durationsMs[0] ?? 0)] : durationsMs;
+        return { processName: name, step: at(steps, i), faultKind, durationMs, fallbackDurationsMs };
       });
     }),
   );

@@ -55,8 +55,8 @@ function replaceValue(owner: object, name: string, value: object): void {
 function replaceFunction(owner: object, name: string, implementation: Fake): void {
   const real: unknown = Reflect.get(owner, name);
   if (typeof real !== 'function' || installedFakes.has(real)) return;
-  // A non-configurable function cannot be replaced, and need not be: Node.js implements it by calling another function that is
-  // replaced.
+  // A non-configurable function cannot be replaced. That does no harm, because Node.js implements such a function by calling
+  // another one that is replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
   const fake = function (this: unknown, ...args: unknown[]): unknown {
     const env = CURRENT_ENV.getStore();
@@ -147,7 +147,7 @@ const writeHead: Fake = (env, args, real, response) => {
   return real(...args);
 };
 
-/** Vitest keeps timers of its own for functions such as `vi.waitFor()`. */
+/** Returns the copies of the timer functions that Vitest saves for helpers such as `vi.waitFor()`. */
 function findVitestTimers(): unknown {
   const symbol = Object.getOwnPropertySymbols(globalThis).find(
     ({ description }) => description === 'vitest:SAFE_TIMERS',
@@ -201,7 +201,8 @@ function replaceEverything(realm: object): void {
   replaceFunction(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
-    // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
+    // A rejection that a promise library reports is only printed. An unhandled rejection of a native promise fails the run,
+    // because it would end a real process.
     if (event === 'unhandledRejection' && !types.isPromise(promise)) env.print(`Unhandled: ${getErrorMessage(error)}`);
     else env.fail(error);
     return true;

@@ -4,7 +4,7 @@ import { Random } from '../../lib/random.ts';
 /** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
 export type IdMask = Uint8Array;
 
-/** The mask for runs that may repeat the ids of other runs. */
+/** The mask for runs whose ids need not differ from those of other runs. */
 const NO_MASK: IdMask = new Uint8Array(16);
 /**
  * The run counter starts at a random value, because an earlier test process may have left files that are named after the ids that
@@ -44,8 +44,8 @@ export class IdGenerator {
 }
 
 /**
- * The capturing group matches text that is certainly random: padded base64, and names of temporary files. The other alternative
- * matches any long word.
+ * Matches text that may contain a random id. The capturing group matches text that is certainly random: padded base64, and names
+ * of temporary files. The second alternative matches any word of at least 8 characters.
  */
 const ID_CANDIDATE = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */

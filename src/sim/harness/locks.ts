@@ -15,7 +15,7 @@ import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
-/** One boot of a process. A restarted process is a different holder. */
+/** A process between one start and the next. After a restart, the process is a different holder. */
 export interface LockHolder {
   readonly name: string;
 }
@@ -43,7 +43,7 @@ export class LockTracker {
   recordResponse(caller: Caller, request: Request, reply: Reply): void {
     if (reply.kind !== 'done') return;
     const operation = decodeWriteOperation(request)?.operation;
-    if (operation !== undefined) this.#trackStep(operation, reply.result, caller);
+    if (operation !== undefined) this.#trackOperation(operation, reply.result, caller);
   }
 
   /** Lists the TTLs of the locks that a process holds, longest first. */
@@ -54,27 +54,28 @@ export class LockTracker {
     return [...new Set(ownLocks.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
   }
 
-  #trackStep(
-    step: Operation | TxnStep,
+  #trackOperation(
+    operation: Operation | TxnStep,
     result: OperationResult | TxnStepResult,
     caller: Caller,
     absentKeys: ReadonlySet<string> = new Set(),
   ): void {
-    if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
-      const isNew = absentKeys.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
-      if (isNew) this.#recordAcquisition(step, caller);
-      else this.#recordRewrite(step, caller);
+    if (operation.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
+      const isNew =
+        absentKeys.has(operation.key) || (operation.onlyIf !== undefined && operation.onlyIf.value === undefined);
+      if (isNew) this.#recordAcquisition(operation, caller);
+      else this.#recordRewrite(operation, caller);
     }
-    if (step.kind === 'deleteRange' && result.kind === 'deleteRange') {
-      const key = getSingleKey(step.range);
+    if (operation.kind === 'deleteRange' && result.kind === 'deleteRange') {
+      const key = getSingleKey(operation.range);
       const candidateKeys = key === undefined ? [...this.#heldLocks.keys()] : [key];
-      for (const each of candidateKeys) if (contains(step.range, each)) this.#heldLocks.delete(each);
+      for (const each of candidateKeys) if (contains(operation.range, each)) this.#heldLocks.delete(each);
     }
-    if (step.kind !== 'txn' || result.kind !== 'txn') return;
-    const keysKnownAbsent = new Set(result.succeeded ? step.compares.flatMap(findAbsentKey) : []);
-    for (const [i, nestedStep] of (result.succeeded ? step.success : step.failure).entries()) {
+    if (operation.kind !== 'txn' || result.kind !== 'txn') return;
+    const keysKnownAbsent = new Set(result.succeeded ? operation.compares.flatMap(findAbsentKey) : []);
+    for (const [i, nestedOperation] of (result.succeeded ? operation.success : operation.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) this.#trackStep(nestedStep, response, caller, keysKnownAbsent);
+      if (response !== undefined) this.#trackOperation(nestedOperation, response, caller, keysKnownAbsent);
     }
   }
 

@@ -8,7 +8,7 @@ import { IdGenerator, type IdMask } from './ids.ts';
 import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
-import type { SimulatedStore } from './simulated-store.ts';
+import type { HarnessCluster } from './simulated-store.ts';
 
 /** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
@@ -27,7 +27,10 @@ const PID_MAX = 4_194_304;
 export interface ProcessObserver {
   /** Called when the store has responded. The process may receive the response now, later or never. */
   onResponse(request: Request, reply: Reply): void;
-  /** Called before each step, so that a fault can be injected before the step runs. */
+  /**
+   * Called before each step, so that a fault can be injected first. A step is one resumption of the user's code after a timer or
+   * a response.
+   */
   beforeStep(): void;
   onEvent(event: ProcessEvent): void;
   /** Called when the process has an uncaught error. */
@@ -36,8 +39,8 @@ export interface ProcessObserver {
   onExit(code: number): void;
 }
 
-/** Identifies one start of a process. */
-interface Boot {
+/** The settings for one start of a process. */
+interface StartOptions {
   /** Counts the starts of the process, from 1. */
   readonly bootId: number;
   /** The run's mask for random ids. */
@@ -50,7 +53,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   readonly random: Random;
   readonly ids: IdGenerator;
   readonly pid: number;
-  readonly store: SimulatedStore;
+  readonly firstCluster: HarnessCluster;
   readonly #observer: ProcessObserver;
   /** The clock skew: how far the wall clock is ahead of the true time. */
   #wallOffsetMs = 0;
@@ -61,8 +64,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The number of times that the user's code has resumed after a timer or a response. */
   stepCount = 0;
   lastStepMs = 0;
-  /** Whether the process has waited for something other than a response: one of its own timers, or a watch event. */
-  hasWaited = false;
+  /** Whether one of the process's own timers has fired, or a watch event has arrived for it. */
+  hasWaitedForTimerOrWatch = false;
   /** The number of active timers of the user's code. The timers of clients are not counted. */
   timerCount = 0;
   #isFrozen = false;
@@ -73,15 +76,15 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The callbacks that became due while the process was frozen. */
   #deferredCallbacks: { readonly run: () => void; readonly isTimer: boolean }[] = [];
 
-  constructor(name: string, { bootId, mask }: Boot, store: SimulatedStore, observer: ProcessObserver) {
-    const seed = `${store.seed}/${name}/${bootId}`;
+  constructor(name: string, { bootId, mask }: StartOptions, firstCluster: HarnessCluster, observer: ProcessObserver) {
+    const seed = `${firstCluster.seed}/${name}/${bootId}`;
     this.name = name;
     this.random = new Random(seed);
     this.ids = new IdGenerator(seed, mask);
     this.pid = new Random(`${seed}/pid`).int(2, PID_MAX);
-    this.store = store;
+    this.firstCluster = firstCluster;
     this.#observer = observer;
-    this.lastStepMs = store.time.nowMs();
+    this.lastStepMs = firstCluster.time.nowMs();
   }
 
   /** Starts the user's code. */
@@ -109,14 +112,14 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     return this.#isFrozen || this.#isDead;
   }
 
-  /** Kills the process. None of its promises continue, and no `finally` block runs. */
+  /** Kills the process. Its pending `await`s never resume, and no `finally` block runs. */
   kill(): void {
     this.#isDead = true;
   }
 
   nowMs(): number {
     this.#busyWaitMs += this.#countClockRead();
-    return this.store.time.nowMs() + this.#busyWaitMs;
+    return this.firstCluster.time.nowMs() + this.#busyWaitMs;
   }
 
   wallMs(): number {
@@ -133,8 +136,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /**
-   * This method and `runEvery` implement the `Clock` of the process's clients. The timers that these methods set do not count as
-   * steps.
+   * This method and `runEvery` implement the `Clock` that the process's store clients use. Their timers are internal to the
+   * clients, so firing one does not count as a step.
    */
   runSoon(run: () => void): void {
     this.#startTimer(0, run, false, false);
@@ -161,7 +164,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   deliver(run: () => void, request?: Request, reply?: Reply): void {
     const isStep = request !== undefined;
     if (request !== undefined && reply !== undefined) this.#observer.onResponse(request, reply);
-    if (!isStep) this.hasWaited = true;
+    if (!isStep) this.hasWaitedForTimerOrWatch = true;
     this.#clockReadCount = 0;
     this.#resume(
       () => {
@@ -180,11 +183,12 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   thaw(): void {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
-    // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that promises can continue in between.
+    // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that microtasks run between the
+    // callbacks.
     const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#deferredCallbacks = [];
     for (const { run, isTimer } of callbacks)
-      this.store.setAlarm(0, () => this.#resume(run, { isStep: false, isTimer }));
+      this.firstCluster.setAlarm(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
 
   /** Disconnects the process from the store. */
@@ -195,7 +199,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   rejoin(): void {
     if (this.isConnected) return;
     this.isConnected = true;
-    for (const { clients } of this.store.clusters) clients.reconnect(this);
+    for (const { clients } of this.firstCluster.clusters) clients.reconnect(this);
   }
 
   /** Makes the wall clock jump. */
@@ -226,13 +230,13 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       if (isRepeating) scheduleFire();
       else if (stop() && isStep) this.timerCount -= 1;
       if (isStep) {
-        this.hasWaited = true;
+        this.hasWaitedForTimerOrWatch = true;
         this.#observer.onEvent({ kind: 'step' });
       }
       run();
     };
     const scheduleFire = (): void =>
-      this.store.setAlarm(ms, () => {
+      this.firstCluster.setAlarm(ms, () => {
         if (ms >= 1) this.#clockReadCount = 0;
         if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });
@@ -252,7 +256,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     }
     if (this.#isFrozen) this.#deferredCallbacks.push({ run, isTimer });
     else if (!this.isDead)
-      this.store.time.runClientCode(() => CURRENT_ENV.run(this, () => this.#runAndReportErrors(run)));
+      this.firstCluster.time.runClientCode(() => CURRENT_ENV.run(this, () => this.#runAndReportErrors(run)));
   }
 
   #runAndReportErrors(run: () => void): void {

@@ -26,7 +26,7 @@ const LOCATIONS_MAX = 5;
 /** The number of stack frames that are searched for a line of user code. */
 const FRAMES_MAX = 30;
 /**
- * How long virtual time waits for a resource that may never respond, in real milliseconds. The second limit applies to
+ * The longest real time for which virtual time is held back while a resource has not responded. The second limit applies to
  * {@link SLOW_TYPES}.
  */
 const WAIT_MS_MAX = 1000;
@@ -34,13 +34,13 @@ const SLOW_WAIT_MS_MAX = 60_000;
 
 interface Resource {
   readonly type: string;
-  /** The reference is weak, because some resources end only when they are collected. */
+  /** The reference is weak, because some resources are destroyed only when they are garbage collected. */
   readonly handle: WeakRef<object>;
 }
 
-/** The state of the simulated code, which determines whether virtual time waits for a resource. */
+/** The state of the simulated code, which determines whether virtual time is held back for a resource. */
 interface CodeState {
-  /** Whether the code is waiting for neither a timer nor a response. */
+  /** Whether the code has no active timer and no pending request, so that only a real resource can resume it. */
   readonly isIdle: boolean;
   /**
    * Whether a process has started and has not done anything yet. Such a process may be loading a module, which cannot be detected
@@ -57,8 +57,8 @@ export class RealResources {
   readonly locations: Set<string> = new Set();
   hasUsedResources = false;
   /**
-   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time no longer waits for modules
-   * to load.
+   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time is no longer held back
+   * while modules load.
    */
   #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
@@ -96,8 +96,8 @@ export class RealResources {
   }
 
   /**
-   * Returns whether virtual time has to wait. It always waits for work that finishes by itself. It waits for other resources,
-   * such as open sockets, only if the code is otherwise idle.
+   * Returns whether virtual time must be held back. It is always held back for work that finishes by itself. For other resources,
+   * such as open sockets, it is held back only if the code is otherwise idle.
    */
   shouldWait(code: CodeState): boolean {
     return this.#getWaitLimitMs(code) > 0;
@@ -109,7 +109,8 @@ export class RealResources {
     while (!code.isAborted) {
       const currentLimitMs = this.#getWaitLimitMs(code);
       if (currentLimitMs === 0) return;
-      // The time spent on slow work does not count against the resource that comes next.
+      // Restart the wait when the limit changes, so that time spent on slow work does not count toward the next resource's
+      // shorter limit.
       if (currentLimitMs !== waitLimitMs) [waitLimitMs, waitStartMs] = [currentLimitMs, performance.now()];
       this.hasUsedResources = true;
       if (performance.now() - waitStartMs > waitLimitMs && !this.moduleLoadDetector.isLoading) {
@@ -137,7 +138,7 @@ export class RealResources {
 
   close(): void {
     this.#hook.disable();
-    // Node.js keeps tracking the end of each promise until another hook is enabled.
+    // Node.js keeps its costly promise destroy tracking turned on until another hook is enabled, so enable a dummy hook briefly.
     createHook({ init: () => undefined })
       .enable()
       .disable();
@@ -151,8 +152,8 @@ export class RealResources {
 }
 
 /**
- * Returns how many real milliseconds virtual time may wait for a resource. Returns 0 if there is no need to wait for the resource
- * while the code is in this state.
+ * Returns for how many real milliseconds virtual time may be held back for a resource. Returns 0 if there is no need to wait for
+ * the resource while the code is in this state.
  */
 function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
   const resource = handle.deref();

@@ -10,7 +10,7 @@ import { type ProcessObserver, SimProcess } from './process.ts';
 import { createSimulatedClient } from './simulated-client.ts';
 import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
 import { wrapService } from './service.ts';
-import { SimulatedStore } from './simulated-store.ts';
+import { HarnessCluster } from './simulated-store.ts';
 import { FailureTrace, getStoreOrder } from './failure-trace.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
@@ -30,7 +30,7 @@ export interface RunOptions {
   readonly log: EventLog;
   /** Receives the events for the failure report, which the caller may need even if the run is aborted. */
   readonly failureTrace?: FailureTrace;
-  /** Virtual time waits for the real work that this object tracks. */
+  /** If set, virtual time is held back until the real I/O that this object tracks has finished. */
   readonly resources?: RealResources | undefined;
   /** Whether the events are also added to the store's recording for `oxide-kv replay`. */
   readonly shouldRecordEvents?: boolean;
@@ -47,11 +47,13 @@ export interface RunResult {
   readonly faultNames: readonly string[];
   /** Whether the run ended while a fault was still active. */
   readonly hasActiveFault: boolean;
-  /** Whether the test or a process could see how many nodes the store has. */
-  readonly hasExposedNodes: boolean;
+  /**
+   * Whether the test or a process could see how many nodes the store has, so that it might behave differently with fewer nodes.
+   */
+  readonly mayDependOnNodeCount: boolean;
   readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
   /** The names of the processes that the test started, but that had no chance to do any work before the test ended. */
-  readonly abandonedNames: readonly string[];
+  readonly abandonedProcessNames: readonly string[];
   /** Serializes the store's recording for `oxide-kv replay`. */
   readonly encodeRecording: () => Promise<string>;
 }
@@ -61,7 +63,7 @@ export const DEFAULT_NODE_COUNT = 3;
  * The number of nodes in a run without node faults. A single node gives clients the same responses, and takes half the time to
  * simulate.
  */
-export const NODE_COUNT_WITHOUT_FAULTS = 1;
+export const NODE_COUNT_WITHOUT_NODE_FAULTS = 1;
 /** The limit on the virtual time of a run, which is more than any test needs. A longer run could not be replayed. */
 const RUN_MS_MAX = 86_400_000;
 
@@ -77,7 +79,7 @@ export async function runOnce(runOptions: RunOptions, body: TestBody): Promise<R
 
 class Run {
   readonly #options: RunOptions;
-  readonly #store: SimulatedStore;
+  readonly #firstCluster: HarnessCluster;
   readonly #faults: FaultInjector;
   readonly #log: EventLog;
   readonly #failureTrace: FailureTrace;
@@ -90,8 +92,8 @@ class Run {
     this.#options = runOptions;
     this.#log = runOptions.log;
     this.#failureTrace = runOptions.failureTrace ?? new FailureTrace();
-    this.#store = new SimulatedStore(runOptions.seed, runOptions.nodes);
-    this.#faults = new FaultInjector(runOptions.faults, this.#store, {
+    this.#firstCluster = new HarnessCluster(runOptions.seed, runOptions.nodes);
+    this.#faults = new FaultInjector(runOptions.faults, this.#firstCluster, {
       log: (text) => this.#recordEvent('fault', { kind: 'text', text }),
       locks: this.#locks,
     });
@@ -102,9 +104,9 @@ class Run {
   }
 
   async execute(body: TestBody): Promise<RunResult> {
-    const store = this.#store;
-    const { time } = store;
-    await store.warmUp();
+    const firstCluster = this.#firstCluster;
+    const { time } = firstCluster;
+    await firstCluster.warmUp();
     this.#testProcess.start(async () => {
       await body(this.#createSimulation());
       this.#outcome ??= { hasFailed: false, error: undefined };
@@ -129,35 +131,35 @@ class Run {
       atMs: time.nowMs(),
       log: this.#log,
       failureTrace: this.#failureTrace,
-      faultNames: this.#faults.injectedNames,
+      faultNames: this.#faults.injectedFaultNames,
       hasActiveFault: this.#faults.isActive,
-      hasExposedNodes: store.clusters.some(({ hasExposedNodes }) => hasExposedNodes),
+      mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
       processes: this.#supervisedProcesses,
-      abandonedNames: this.#findAbandoned(),
-      encodeRecording: () => store.encodedRecording,
+      abandonedProcessNames: this.#findAbandonedProcesses(),
+      encodeRecording: () => firstCluster.encodedRecording,
     };
   }
 
   /**
-   * Returns the names of the unfinished processes that had no chance to do any work. Being unfinished is not enough, because a
-   * test may end while its servers are still running. A process counts as abandoned only if it has never resumed, or if the test
-   * has waited for nothing but the responses to the test's own requests.
+   * Returns the names of the processes that had no chance to do any work, so that the user can be warned about a missing `await`.
+   * Not every unfinished process counts, because a test may end while its servers are still running. An unfinished process counts
+   * in two cases: it has never resumed, or the test body has only awaited its own requests.
    */
-  #findAbandoned(): readonly string[] {
+  #findAbandonedProcesses(): readonly string[] {
     const test = this.#testProcess;
     const hasTestWaited =
-      test.hasWaited ||
-      test.lastStepMs < this.#store.time.nowMs() ||
+      test.hasWaitedForTimerOrWatch ||
+      test.lastStepMs < this.#firstCluster.time.nowMs() ||
       this.#supervisedProcesses.some(({ isDone }) => isDone);
     return this.#supervisedProcesses
       .filter(({ isDone, bootId, process }) => !isDone && bootId === 1 && !process.isStopped)
-      .filter(({ process }) => !hasTestWaited || (process.stepCount === 0 && !process.hasWaited))
+      .filter(({ process }) => !hasTestWaited || (process.stepCount === 0 && !process.hasWaitedForTimerOrWatch))
       .map(({ name }) => name);
   }
 
   /** Stops all simulated code. */
   close(): void {
-    this.#store.time.close();
+    this.#firstCluster.time.close();
     for (const process of this.#processes) process.kill();
   }
 
@@ -186,7 +188,7 @@ class Run {
   }
 
   get isIdle(): boolean {
-    const hasPendingRequests = this.#store.clusters.some(({ clients }) => clients.hasPendingRequests);
+    const hasPendingRequests = this.#firstCluster.clusters.some(({ clients }) => clients.hasPendingRequests);
     if (this.#outcome !== undefined || hasPendingRequests) return false;
     return this.#processes.every(({ isDead, timerCount }) => isDead || timerCount === 0);
   }
@@ -197,12 +199,12 @@ class Run {
 
   #createProcess(name: string, bootId: number, callbacks: Pick<ProcessObserver, 'beforeStep' | 'onExit'>): SimProcess {
     const { mask } = this.#options;
-    const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#store, {
+    const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#firstCluster, {
       ...callbacks,
       onResponse: (request, reply) => {
-        this.#locks.recordResponse({ holder: process, atMs: this.#store.time.nowMs() }, request, reply);
+        this.#locks.recordResponse({ holder: process, atMs: this.#firstCluster.time.nowMs() }, request, reply);
         // The revisions of different clusters cannot be compared.
-        const storeOrder = this.#store.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
+        const storeOrder = this.#firstCluster.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
         this.#addToFailureTrace(name, { kind: 'step', request, reply }, storeOrder);
       },
       onEvent: (event) => this.#recordEvent(name, event),
@@ -216,7 +218,7 @@ class Run {
   }
 
   #recordEvent(source: string, event: ProcessEvent): void {
-    this.#log.add(this.#store.time.nowMs(), source, event);
+    this.#log.add(this.#firstCluster.time.nowMs(), source, event);
     if (event.kind === 'text') this.#addToFailureTrace(source, event);
   }
 
@@ -225,15 +227,15 @@ class Run {
    * dead.
    */
   #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
-    this.#failureTrace.add({ atMs: this.#store.time.nowMs(), source, event, storeOrder });
+    this.#failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });
     const text = this.#options.shouldRecordEvents === true ? formatEvent(event) : '';
-    if (text !== '') this.#store.perform({ kind: 'command', text: `${source}: ${text}` });
+    if (text !== '') this.#firstCluster.perform({ kind: 'command', text: `${source}: ${text}` });
   }
 
   #createSimulation(): Simulation {
     const client = createSimulatedClient(this.#testProcess);
-    const store = this.#store;
-    const nodes = store.nodes.map((node) => ({
+    const firstCluster = this.#firstCluster;
+    const nodes = firstCluster.nodes.map((node) => ({
       id: node.id,
       get isLeader() {
         return node.isLeader;
@@ -244,14 +246,14 @@ class Run {
       name: 'test',
       client,
       get nodes() {
-        store.hasExposedNodes = true;
+        firstCluster.mayDependOnNodeCount = true;
         return nodes;
       },
       spawn: (name, run, options) => this.#spawn(name, run, options),
       service: (object) => wrapService(this.#testProcess, object),
       settle: async () => {
         this.#faults.end();
-        for (const cluster of this.#store.clusters) cluster.perform({ kind: 'heal' });
+        for (const cluster of this.#firstCluster.clusters) cluster.perform({ kind: 'heal' });
         await client.get('');
       },
     };
@@ -263,7 +265,7 @@ class Run {
     { restarts = false }: SpawnOptions = {},
   ): SimulatedProcess {
     if (name === 'test' || this.#supervisedProcesses.some((supervised) => supervised.name === name))
-      throw new OxideError('bad_request', `There is a process "${name}" already`);
+      throw new OxideError('bad_request', `The process name "${name}" is already in use`);
     const supervised: SupervisedProcess = new SupervisedProcess({
       name,
       restarts,

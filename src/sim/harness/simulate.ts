@@ -8,15 +8,15 @@ import { type OptionValidators, checkFunction, checkOptions } from '../../lib/op
 import { expectAbortSignal, expectBoolean, isObject, expectNatural, expectNumber } from '../../lib/validate.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
-import { describeChangingValues, explainFailure, formatList, describeNondeterminism } from './explain.ts';
-import { type FaultPlan, type LongFault, hasNodeFaults, listSingleFaults } from './faults.ts';
+import { describeChangingValues, explainFailure, formatResourceList, describeNondeterminism } from './explain.ts';
+import { type FaultPlan, type LockOutlastingFault, hasNodeFaults, listSingleFaults } from './faults.ts';
 import { CURRENT_ENV, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
-import { type TestBody, DEFAULT_NODE_COUNT, NODE_COUNT_WITHOUT_FAULTS, type RunResult, runOnce } from './run.ts';
+import { type TestBody, DEFAULT_NODE_COUNT, NODE_COUNT_WITHOUT_NODE_FAULTS, type RunResult, runOnce } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
-import { describeAbandoned, createIncompleteError } from './coverage.ts';
+import { describeAbandonedProcesses, createIncompleteError } from './coverage.ts';
 
 const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   seeds: expectNatural(1),
@@ -39,7 +39,7 @@ const RANDOM_RUNS_DEADLINE_MS = 3000;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
 const DEFAULT_HANG_TIMEOUT_MS = 600_000;
-/** How many times seed 1 may be rerun in order to get two identical runs in a row. */
+/** How many more times seed 1 is run if its first two runs differ. The search needs two identical runs in a row. */
 const BASELINE_RETRIES_MAX = 2;
 
 /**
@@ -86,7 +86,7 @@ function parseSeedRange(text: string | undefined): readonly [number, number] | u
   if (text === undefined || text === '') return undefined;
   const seed = Number(text);
   if (Number.isSafeInteger(seed) && seed > 0) return [seed, seed];
-  throw new OxideError('bad_request', `OXIDE_SEED is "${text}", expected the number of a seed`);
+  throw new OxideError('bad_request', `OXIDE_SEED is "${text}", expected a positive integer`);
 }
 
 type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
@@ -101,14 +101,14 @@ class SeedSearch {
   /** The real time at which the search must stop, or undefined if the number of runs is fixed. */
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
-  #faultlessRun: RunResult | undefined;
+  #faultFreeRun: RunResult | undefined;
   /**
-   * The fault for each seed, indexed by seed - 2. Seed 2 has no fault, and each later seed has exactly one. The list is empty
-   * until a run without faults has passed.
+   * The single fault of each seed, indexed by seed - 2. Seeds 1 and 2 have no fault, so the first element is undefined. The list
+   * is empty until a run without faults has passed.
    */
-  #plannedFaults: (LongFault | undefined)[] = [];
+  #plannedFaults: (LockOutlastingFault | undefined)[] = [];
   /** The number of nodes in runs that inject no faults into nodes. */
-  #nodeCount = NODE_COUNT_WITHOUT_FAULTS;
+  #nodeCount = NODE_COUNT_WITHOUT_NODE_FAULTS;
   #runCount = 0;
   /** The number of single faults tried so far. */
   #triedFaultCount = 0;
@@ -116,7 +116,7 @@ class SeedSearch {
   readonly #hash: RunHash = new RunHash();
   /** The events of the current run. */
   #failureTrace = new FailureTrace();
-  /** Real resources are tracked only while runs use some, since tracking makes runs slow. */
+  /** Tracks real resources. Tracking makes runs slow, so it is turned off (undefined) once a run has used none. */
   #resources: RealResources | undefined = new RealResources();
 
   constructor(options: SearchOptions, body: TestBody) {
@@ -139,13 +139,13 @@ class SeedSearch {
       await this.#runSeeds((seed) => this.#isPlanned(seed) || (seed <= RUNS_MAX && hasTimeLeft()));
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
-      if (this.#faultlessRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultlessRun);
+      if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
       const triedPointCount = this.#triedFaultCount;
-      const pointCount = this.#faultlessRun && this.#plannedFaults.length - 1;
+      const pointCount = this.#faultFreeRun && this.#plannedFaults.length - 1;
       const isLoading = this.#resources?.moduleLoadDetector.isLoading === true;
       if (pointCount === undefined || triedPointCount < pointCount)
         throw createIncompleteError({
-          spentMs: DEADLINE_FRACTION * timeoutMs,
+          elapsedMs: DEADLINE_FRACTION * timeoutMs,
           triedPointCount,
           pointCount,
           isLoading,
@@ -168,8 +168,8 @@ class SeedSearch {
   }
 
   /**
-   * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault injection points.
-   * The search then continues with `nextSeed`.
+   * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault points. The search
+   * then continues with `nextSeed`.
    */
   async #runSeeds(shouldRun: (seed: number) => boolean, nextSeed = 3): Promise<void> {
     for (let seed = 1; shouldRun(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, nextSeed)) {
@@ -211,8 +211,9 @@ class SeedSearch {
           process.emitWarning(describeChangingValues(previousRun, baseline));
         this.#resetResourceTracking();
         if (resourceLocations.size > 0)
-          process.emitWarning(`A simulation uses something real:\n${formatList(resourceLocations)}`);
-        if (baseline.abandonedNames.length > 0) process.emitWarning(describeAbandoned(baseline.abandonedNames));
+          process.emitWarning(`The simulation uses real resources:\n${formatResourceList(resourceLocations)}`);
+        if (baseline.abandonedProcessNames.length > 0)
+          process.emitWarning(describeAbandonedProcesses(baseline.abandonedProcessNames));
         return baseline;
       }
       if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, resourceLocations));
@@ -223,9 +224,9 @@ class SeedSearch {
   /** Plans faults for each point where a process waits. */
   #planFaults(result: RunResult): void {
     if (result.hasFailed) return;
-    this.#faultlessRun = result;
-    const { log, processes, hasExposedNodes } = result;
-    if (hasExposedNodes) this.#nodeCount = DEFAULT_NODE_COUNT;
+    this.#faultFreeRun = result;
+    const { log, processes, mayDependOnNodeCount } = result;
+    if (mayDependOnNodeCount) this.#nodeCount = DEFAULT_NODE_COUNT;
     this.#plannedFaults = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
   }
 
@@ -240,9 +241,9 @@ class SeedSearch {
   async #trySeed(seed: number): Promise<RunResult> {
     const result = await this.#runSeed(seed);
     if (!result.hasFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
-    // A failure is explained even beyond the time limit.
+    // Stop the timer, so that the time limit does not interrupt the explanation of a failure.
     clearTimeout(this.#timer);
-    if (await this.#hasMissedResources(seed)) {
+    if (await this.#usesUntrackedResources(seed)) {
       this.#startTimer();
       return this.#trySeed(seed);
     }
@@ -258,7 +259,7 @@ class SeedSearch {
    * Repeats a failed run with resource tracking enabled, and returns whether it uses real resources. Tracking may have been
    * turned off too early, because some code uses real resources only after a fault.
    */
-  async #hasMissedResources(seed: number): Promise<boolean> {
+  async #usesUntrackedResources(seed: number): Promise<boolean> {
     if (this.#resources !== undefined) return false;
     this.#resources = new RealResources();
     await this.#runSeed(seed);
@@ -267,18 +268,18 @@ class SeedSearch {
   }
 
   /**
-   * Shortens a fault that outlasted the test, and returns whether it did so. With the longer fault, the process never resumes, so
-   * the code that it runs after the fault is not tested.
+   * Shortens a fault that was still active when the test ended, and returns whether it did so. Otherwise the process would never
+   * resume, and the code that it runs after the fault would not be tested.
    */
   #tryShortenFault(seed: number, { hasActiveFault }: RunResult): boolean {
-    const single = this.#getSingleFault(seed);
-    const [durationMs, ...fallbackDurationsMs] = single?.fallbackDurationsMs ?? [];
-    if (!hasActiveFault || single === undefined || durationMs === undefined) return false;
-    this.#plannedFaults[seed - 2] = { ...single, durationMs, fallbackDurationsMs };
+    const singleFault = this.#getSingleFault(seed);
+    const [durationMs, ...fallbackDurationsMs] = singleFault?.fallbackDurationsMs ?? [];
+    if (!hasActiveFault || singleFault === undefined || durationMs === undefined) return false;
+    this.#plannedFaults[seed - 2] = { ...singleFault, durationMs, fallbackDurationsMs };
     return true;
   }
 
-  #getSingleFault(seed: number): LongFault | undefined {
+  #getSingleFault(seed: number): LockOutlastingFault | undefined {
     return this.#isPlanned(seed) ? this.#plannedFaults[seed - 2] : undefined;
   }
 
@@ -292,8 +293,8 @@ class SeedSearch {
     const { signal } = this.#abortController;
     signal.throwIfAborted();
     const faults = this.#getFaultPlan(seed, faultNames);
-    // A run with a single fault uses seed 1, because the fault's injection point was found in a run with that seed.
-    const runSeed = faults.kind === 'seed' ? seed : 1;
+    // A run with a single fault uses the random numbers of seed 1, because its fault point was found with those numbers.
+    const runSeed = faults.kind === 'random' ? seed : 1;
     const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } = this.#options;
     this.#failureTrace = new FailureTrace();
     return runOnce(
@@ -314,9 +315,9 @@ class SeedSearch {
   }
 
   #getFaultPlan(seed: number, faultNames: ReadonlySet<string> | undefined): FaultPlan {
-    const single = this.#getSingleFault(seed);
-    if (single !== undefined) return { kind: 'single', single };
+    const singleFault = this.#getSingleFault(seed);
+    if (singleFault !== undefined) return { kind: 'single', singleFault };
     if (this.#isPlanned(seed)) return { kind: 'none' };
-    return { kind: 'seed', seed, faultNames: this.#options.faults === false ? new Set() : faultNames };
+    return { kind: 'random', seed, faultNames: this.#options.faults === false ? new Set() : faultNames };
   }
 }

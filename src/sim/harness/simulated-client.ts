@@ -11,7 +11,7 @@ import { isObject } from '../../lib/validate.ts';
 import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
-import type { SimulatedStore } from './simulated-store.ts';
+import type { HarnessCluster } from './simulated-store.ts';
 
 /**
  * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for the calling
@@ -52,12 +52,12 @@ function createProcessClient(
   options: ConnectOptions,
 ): RemoteCluster | RemoteShards {
   const clients = Array.from({ length: clusterCount }, (_, i) =>
-    createClusterClient(process.store.cluster(i), process, options),
+    createClusterClient(process.firstCluster.getOrCreateCluster(i), process, options),
   );
   return clusterCount === 1 ? at(clients, 0) : new RemoteShards(clients);
 }
 
-function createClusterClient({ clients }: SimulatedStore, process: SimProcess, options: ConnectOptions): RemoteCluster {
+function createClusterClient({ clients }: HarnessCluster, process: SimProcess, options: ConnectOptions): RemoteCluster {
   const transport = new PortTransport();
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(transport, {
@@ -70,7 +70,7 @@ function createClusterClient({ clients }: SimulatedStore, process: SimProcess, o
   return Object.assign(client, {
     // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {
-      process.store.hasExposedNodes = true;
+      process.firstCluster.mayDependOnNodeCount = true;
       const response = await client.fetchStatus();
       if (response.kind === 'document') return response.document;
       // The round trip through JSON turns infinite numbers into null, as the network would.

@@ -1,10 +1,13 @@
-/** A simulated cluster. It runs on the same virtual time as the simulated processes and the other clusters of the run. */
+/**
+ * A cluster that the processes of `simulate()` connect to. A run has one cluster, or several if the program under test uses
+ * shards. All clusters and processes of a run share one virtual time.
+ */
 import { at } from '../../lib/assert.ts';
 import { VERSION } from '../../lib/version.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { encodeRun } from '../time-travel/run-text.ts';
-import { StoreNode } from './store-node.ts';
+import { HarnessNode } from './store-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
 import { VirtualRun } from '../time-travel/virtual-run.ts';
 import type { VirtualAction } from '../time-travel/api.ts';
@@ -17,38 +20,38 @@ import { deriveRunSeed } from '../time-travel/run-settings.ts';
  */
 const QUIESCE_AFTER_MS = 1;
 /**
- * Processes start when the store has had a leader for a while, as in production. A newly elected leader would be atypical,
- * because it writes the lease clock to the log more often.
+ * Processes start when the cluster has had a leader for a while, as in production. A newly elected leader would be atypical,
+ * because it appends lease time checkpoints to the log more often.
  */
 const WARM_UP_MS = 5000;
 /** A duration that is shorter than the time between any two events. */
 const EPSILON_MS = 1e-6;
 
-/** The store has no `close` method. It stops when its `time` is closed. */
-export class SimulatedStore {
+/** A cluster has no `close` method. It stops when its `time` is closed. */
+export class HarnessCluster {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
-  readonly nodes: readonly StoreNode[];
+  readonly nodes: readonly HarnessNode[];
   /** Whether the program under test has accessed the list of nodes, so that its behaviour may depend on the number of nodes. */
-  hasExposedNodes = false;
+  mayDependOnNodeCount = false;
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #startingNodes: Set<number> = new Set();
-  /** All clusters of the run. The first one drives the clock. */
-  readonly clusters: SimulatedStore[];
+  /** All clusters of the run, including this one. The first cluster's scheduler advances virtual time for all of them. */
+  readonly clusters: HarnessCluster[];
   /**
-   * The time of this cluster's next event, for which an alarm is set in the first cluster. The first cluster itself does not use
-   * this field.
+   * The time of this cluster's next event. An alarm in the first cluster's scheduler runs that event. The first cluster itself
+   * does not use this field.
    */
   #nextEventMs = Infinity;
 
   /** @param clusters the clusters that the run already has */
-  constructor(seed: number, nodeCount: number, clusters: SimulatedStore[] = []) {
+  constructor(seed: number, nodeCount: number, clusters: HarnessCluster[] = []) {
     this.seed = seed;
     const index = clusters.push(this) - 1;
     this.clusters = clusters;
     const ids = Array.from({ length: nodeCount }, (_, i) => index * nodeCount + i + 1);
-    this.nodes = ids.map((id) => new StoreNode(id, this));
+    this.nodes = ids.map((id) => new HarnessNode(id, this));
     const host = new InProcessHost({ seed: deriveRunSeed(seed) });
     const run: VirtualRun = new VirtualRun({
       settings: {
@@ -90,18 +93,18 @@ export class SimulatedStore {
   }
 
   /** Returns the cluster at this index, or creates a new cluster if the index is one past the last. */
-  cluster(index: number): SimulatedStore {
-    return this.clusters[index] ?? new SimulatedStore(this.seed + index, this.nodes.length, this.clusters);
+  getOrCreateCluster(index: number): HarnessCluster {
+    return this.clusters[index] ?? new HarnessCluster(this.seed + index, this.nodes.length, this.clusters);
   }
 
-  /** Runs the store until it has had a leader for a while. */
+  /** Runs the cluster until it has had a leader for a while. */
   async warmUp(): Promise<void> {
     await this.time.runFor(WARM_UP_MS, () => false);
   }
 
   /** Calls `callback` after `ms`, before all other events at that virtual time. */
   setAlarm(ms: number, callback: () => void): void {
-    this.scheduler.setAlarm(ms, callback);
+    this.scheduler.setExternalTimer(ms, callback);
   }
 
   /** Runs this cluster's events up to now, and sets an alarm in the first cluster for the next event. */

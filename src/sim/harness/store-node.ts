@@ -1,24 +1,24 @@
-/** A node of the simulated store, as tests and the fault injector see it. */
+/** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
 import type { VirtualAction } from '../time-travel/api.ts';
 import type { SimulatedNode } from './api.ts';
 import type { FaultTarget } from './target.ts';
 
 const BOOT_MS = 50;
 
-/** The part of the store that a node needs. */
-interface Store {
+/** The part of `HarnessCluster` that a node needs. */
+interface ClusterControls {
   readonly leader: number;
   isUp(node: number): boolean;
   perform(action: VirtualAction): void;
 }
 
-export class StoreNode implements SimulatedNode, FaultTarget {
+export class HarnessNode implements SimulatedNode, FaultTarget {
   readonly id: number;
-  readonly #store: Store;
+  readonly #cluster: ClusterControls;
 
-  constructor(id: number, store: Store) {
+  constructor(id: number, cluster: ClusterControls) {
     this.id = id;
-    this.#store = store;
+    this.#cluster = cluster;
   }
 
   get name(): string {
@@ -26,7 +26,7 @@ export class StoreNode implements SimulatedNode, FaultTarget {
   }
 
   get isLeader(): boolean {
-    return this.#store.leader === this.id;
+    return this.#cluster.leader === this.id;
   }
 
   crash(): void {
@@ -35,7 +35,7 @@ export class StoreNode implements SimulatedNode, FaultTarget {
 
   restart(): void {
     this.#injectIfUp('crash');
-    this.#store.perform({ kind: 'start', node: this.id, bootMs: BOOT_MS });
+    this.#cluster.perform({ kind: 'start', node: this.id, bootMs: BOOT_MS });
   }
 
   freeze(): void {
@@ -47,23 +47,23 @@ export class StoreNode implements SimulatedNode, FaultTarget {
   }
 
   isolate(): void {
-    this.#store.perform({ kind: 'isolate', node: this.id });
+    this.#cluster.perform({ kind: 'isolate', node: this.id });
   }
 
   rejoin(): void {
-    this.#store.perform({ kind: 'rejoin', node: this.id });
+    this.#cluster.perform({ kind: 'rejoin', node: this.id });
   }
 
   skew(): void {
-    this.#store.perform({ kind: 'clock', node: this.id, clock: this.id % 2 === 0 ? 'gaining' : 'losing' });
+    this.#cluster.perform({ kind: 'clock', node: this.id, clock: this.id % 2 === 0 ? 'gaining' : 'losing' });
   }
 
   resetClock(): void {
-    this.#store.perform({ kind: 'clock', node: this.id, clock: 'normal' });
+    this.#cluster.perform({ kind: 'clock', node: this.id, clock: 'normal' });
   }
 
   /** Injects a fault, unless the node is down. */
   #injectIfUp(kind: 'crash' | 'freeze' | 'thaw'): void {
-    if (this.#store.isUp(this.id)) this.#store.perform({ kind, node: this.id });
+    if (this.#cluster.isUp(this.id)) this.#cluster.perform({ kind, node: this.id });
   }
 }

@@ -1,9 +1,9 @@
-/** A user's simulated process across all its restarts. */
+/** A process that the test has spawned. It creates a new `SimProcess` for each restart. */
 import type { FaultTarget } from './target.ts';
 import type { SimProcess } from './process.ts';
 
 /** The delay after which a supervisor restarts a process that has exited. */
-const RESTART_MS = 100;
+const RESTART_DELAY_MS = 100;
 
 interface SupervisedProcessOptions {
   readonly name: string;
@@ -15,7 +15,7 @@ interface SupervisedProcessOptions {
 
 export class SupervisedProcess implements FaultTarget {
   readonly name: string;
-  /** Whether the process is restarted after it exits or is killed. The simulation kills only processes that are restarted. */
+  /** Whether the process is restarted after it exits or is killed. Automatic fault injection kills only such processes. */
   readonly restarts: boolean;
   readonly done: Promise<void>;
   readonly #options: SupervisedProcessOptions;
@@ -51,7 +51,7 @@ export class SupervisedProcess implements FaultTarget {
     if (!this.restarts) return this.#markDone();
     const process = this.#process;
     this.#exitedProcess = process;
-    process.store.setAlarm(RESTART_MS, () => {
+    process.firstCluster.setAlarm(RESTART_DELAY_MS, () => {
       if (this.#exitedProcess === process) this.restart();
     });
   }

@@ -14,8 +14,8 @@ const timersWithIds: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
 /** The result of `setTimeout` and similar functions. */
 export class Timer {
   readonly #env: ProcessEnvironment;
-  readonly #arm: () => () => void;
-  #disarm: () => void;
+  readonly #startTimer: () => () => void;
+  #stopTimer: () => void;
   #isClosed = false;
   #hasRef = true;
   #numericId: number | undefined;
@@ -25,21 +25,21 @@ export class Timer {
     this.#env = env;
     // As in Node.js, the callback has the asynchronous context of the code that set the timer.
     const callback = AsyncLocalStorage.bind(() => handler.call(this));
-    this.#arm = () => env.setTimer(ms, callback, isRepeating);
-    this.#disarm = this.#arm();
+    this.#startTimer = () => env.setTimer(ms, callback, isRepeating);
+    this.#stopTimer = this.#startTimer();
   }
 
   close(): this {
     this.#isClosed = true;
-    this.#disarm();
+    this.#stopTimer();
     return this;
   }
 
   /** Restarts the timer, even if it has already fired. */
   refresh(): this {
     if (this.#isClosed) return this;
-    this.#disarm();
-    this.#disarm = this.#arm();
+    this.#stopTimer();
+    this.#stopTimer = this.#startTimer();
     return this;
   }
 

@@ -29,23 +29,23 @@ export type CheckResult =
   | { readonly kind: 'undecided'; readonly keys: readonly string[]; readonly steps: number };
 
 /** The default limit on the search steps of a check, which amounts to a few seconds of work. */
-export const STEPS_MAX = 10_000_000;
+export const SEARCH_STEPS_MAX = 10_000_000;
 
 /**
  * The number of search steps that each group of keys gets in the first round. Each further round allows ten times as many. The
  * groups take turns in this way so that one hard group cannot use up all steps before a violation in another group is found.
  */
-const FIRST_ROUND_STEPS = 20_000;
+const FIRST_ROUND_SEARCH_STEPS = 20_000;
 
 /** Checks a history, whose operations may come in any order. */
 export function checkHistory(history: readonly Operation[], options: CheckOptions = {}): CheckResult {
-  const { initialState = 'empty', stepsMax = STEPS_MAX } = options;
+  const { initialState = 'empty', stepsMax = SEARCH_STEPS_MAX } = options;
   const shouldStop = options.shouldStop ?? (() => false);
   let undecidedGroups = groupByKeys(history);
   let steps = 0;
   let checkedCount = 0;
   for (
-    let stepsPerGroup = FIRST_ROUND_STEPS;
+    let stepsPerGroup = FIRST_ROUND_SEARCH_STEPS;
     undecidedGroups.length > 0 && steps < stepsMax && !shouldStop();
     stepsPerGroup *= 10
   ) {
@@ -60,7 +60,7 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
         return {
           kind: 'violation',
           keys,
-          explanation: explainViolation({ operations, steps: result.steps, history, initialState }),
+          explanation: explainViolation({ operations, searchStepCount: result.steps, history, initialState }),
         };
       }
       if (result?.kind === 'linearizable') options.onProgress?.((checkedCount += group.operations.length));

@@ -23,17 +23,17 @@ const KEPT_OPERATIONS_MIN = 32;
  * take effect at any later time, and so should be kept.
  */
 const KEPT_OPERATIONS_MAX = 500;
-/** Beyond this number of keys, the least recently used are forgotten. */
+/** Beyond this number of keys, the histories of the least recently used keys are evicted. */
 export const KEYS_MAX = 1000;
 /** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
 /**
- * A rewind keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events slightly
+ * `rewind()` keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events slightly
  * increasing timestamps.
  */
 const REWIND_TOLERANCE_MS = 0.001;
-/** The step limit of one check, which amounts to a few milliseconds. */
-const STEPS_MAX = 20_000;
+/** The limit on the search steps of one check, which amounts to a few milliseconds. */
+const SEARCH_STEPS_MAX = 20_000;
 
 /** The result of checking all responses so far. */
 export interface HistoryStatus {
@@ -54,15 +54,15 @@ export type RequestSource = 'user' | 'load' | 'external';
 export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { user: 1, load: 2, external: 3 };
 
 /**
- * A step with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is the revision of
- * the value that was read.
+ * An operation on one key, with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is
+ * the revision of the value that was read.
  */
 export type ObservedStep = Step & { readonly revision?: number; readonly modRevision?: number };
 
 /** Records requests, and checks their responses. */
 export interface History {
   readonly status: HistoryStatus;
-  /** Sends a request and records it. `withResponse` adds the response to the step. */
+  /** Sends a request and records it. `withResponse` returns a copy of `step` that includes the response. */
   record<T>(
     source: RequestSource,
     step: Step,
@@ -196,7 +196,8 @@ export class ClientHistory implements History {
   #evictKey(key: string, history: KeyHistory): void {
     this.#check(key, history);
     this.#keyHistories.delete(key);
-    // If the key is used again, its new history will lack these writes, which may still take effect.
+    // Writes that are pending or have an unknown outcome may still take effect. If the key is used again, its new history will
+    // lack them.
     if (
       history.hasGaps ||
       history.pendingOperations.size > 0 ||
@@ -210,7 +211,7 @@ export class ClientHistory implements History {
     history.isChecked = true;
     if (this.#violation !== undefined || this.#uncheckableKeys.has(key)) return;
     const operations = [...history.endedOperations, ...history.pendingOperations];
-    const result = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
+    const result = checkHistory(operations, { initialState: 'unknown', stepsMax: SEARCH_STEPS_MAX });
     if (result.kind === 'linearizable') return;
     if (result.kind === 'violation' && this.#hasAllWrites && !history.hasGaps) this.#violation = result.explanation;
     else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);

@@ -29,14 +29,14 @@ export interface ExplanationLine {
 interface Violation {
   readonly operations: readonly Operation[];
   readonly initialState: InitialState;
-  /** The number of steps that the check took to find the violation. */
-  readonly steps: number;
+  /** The number of search steps that the check took to find the violation. */
+  readonly searchStepCount: number;
   /** The whole history, including failed operations. It is searched for the operation that wrote a given value. */
   readonly history: readonly Operation[];
 }
 
-export function explainViolation({ operations, initialState, steps, history }: Violation): Explanation {
-  const shrunkHistory = shrink(operations, steps, initialState);
+export function explainViolation({ operations, initialState, searchStepCount, history }: Violation): Explanation {
+  const shrunkHistory = shrink(operations, searchStepCount, initialState);
   // A read of a value that no operation wrote is a violation only if the keys were initially absent.
   const simpleExplanation =
     initialState === 'empty' ? findUnexplainedValue(shrunkHistory.candidates, history) : undefined;
@@ -51,12 +51,12 @@ function createLine({ original, weakened }: CandidateOperation): ExplanationLine
   const texts = steps.map((step) => formatStep(step, hasResponse));
   const omittedCount = listSteps(original.action).length - steps.length;
   if (omittedCount > 0) texts.push(`${omittedCount} more`);
-  const text = `${original.action.kind === 'txn' ? 'at one moment: ' : ''}${texts.join(', ')}`;
+  const text = `${original.action.kind === 'txn' ? 'atomically: ' : ''}${texts.join(', ')}`;
   return { operation: original, text: hasResponse ? text : `${text}: ${formatOutcome(original)}` };
 }
 
 function formatOutcome({ outcome }: Operation): string {
-  return outcome === 'unknown' ? 'outcome unknown' : 'certainly without effect';
+  return outcome === 'unknown' ? 'outcome unknown' : 'failed without effect';
 }
 
 function formatStep(step: Step, hasResponse: boolean): string {
@@ -102,8 +102,8 @@ function findUnexplainedValue(
       const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
       const effectiveWriters = writers.filter(hasEffect);
       if (effectiveWriters.some(({ start }) => start <= (original.end ?? start))) continue;
-      const [origin] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
-      const writerCandidates = origin === undefined ? [] : [{ original: origin, weakened: origin }];
+      const [writer] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
+      const writerCandidates = writer === undefined ? [] : [{ original: writer, weakened: writer }];
       const shownCandidates = [candidate, ...writerCandidates].toSorted((a, b) => byStart(a.original, b.original));
       const [readerNumber, writerNumber] = [
         shownCandidates.indexOf(candidate) + 1,
@@ -112,16 +112,16 @@ function findUnexplainedValue(
       const readText = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
       return {
         lines: shownCandidates.map(createLine),
-        reason: `${readText}, ${describeOrigin(origin, writerNumber)}`,
+        reason: `${readText}, ${describeWriter(writer, writerNumber)}`,
       };
     }
   }
   return undefined;
 }
 
-function describeOrigin(origin: Operation | undefined, lineNumber: number): string {
-  if (origin === undefined) return 'which no operation wrote';
-  if (!hasEffect(origin)) return `and #${lineNumber}, which would have written it, certainly had no effect`;
+function describeWriter(writer: Operation | undefined, lineNumber: number): string {
+  if (writer === undefined) return 'which no operation wrote';
+  if (!hasEffect(writer)) return `and #${lineNumber}, which would have written it, certainly had no effect`;
   return `and ended before #${lineNumber} began to write it`;
 }
 
@@ -147,32 +147,33 @@ function canWrite({ action }: Operation, key: string, value: string): boolean {
   );
 }
 
-const DEAD_END_STEPS_MAX = 500_000;
+const DEAD_END_SEARCH_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. */
 function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
   const operations = candidates.map(({ weakened }) => weakened);
   const compiled = compileHistory(operations, initialState);
-  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_STEPS_MAX });
+  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_SEARCH_STEPS_MAX });
   if (deadEnd === undefined) return `No order of these ${candidates.length} operations fits their responses`;
   const formatLineNumber = (index: number): string => {
-    const operation = compiled.moves[index]?.operation;
+    const operation = compiled.operations[index]?.originalOperation;
     return `#${candidates.findIndex(({ weakened }) => weakened === operation) + 1}`;
   };
   const formatLineNumbers = (indexes: readonly number[]): string => indexes.map(formatLineNumber).join(', ');
-  const currentValues = decodeCurrentValues(compiled, deadEnd.currentPairs);
-  const orderText = deadEnd.order.length === 0 ? 'First' : `The longest is ${formatLineNumbers(deadEnd.order)}. Next`;
-  const [firstPending, ...otherPending] = deadEnd.pendingMoves;
-  const obstacles = deadEnd.pendingMoves.map((index) => {
+  const currentValues = decodeCurrentValues(compiled, deadEnd.currentValueIds);
+  const orderText =
+    deadEnd.order.length === 0 ? 'First' : `The longest valid prefix is ${formatLineNumbers(deadEnd.order)}. Next`;
+  const [firstPending, ...otherPending] = deadEnd.pendingIndexes;
+  const contradictions = deadEnd.pendingIndexes.map((index) => {
     const subject = otherPending.length === 0 ? 'it' : formatLineNumber(index);
-    return `${subject} ${describeObstacle(compiled, index, currentValues)}`;
+    return `${subject} ${describeContradiction(compiled, index, currentValues)}`;
   });
   const nextText =
     firstPending !== undefined && otherPending.length === 0
       ? formatLineNumber(firstPending)
-      : `one of ${formatLineNumbers(deadEnd.pendingMoves)}`;
-  const initialStateText = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
-  return `No order fits. ${orderText} must be ${nextText}, but ${obstacles.join('; ')}${initialStateText}`;
+      : `one of ${formatLineNumbers(deadEnd.pendingIndexes)}`;
+  const initialStateText = initialState === 'unknown' ? '. This holds for any initial values' : '';
+  return `No order fits. ${orderText} must be ${nextText}, but ${contradictions.join('; ')}${initialStateText}`;
 }
 
 function decodeCurrentValues(
@@ -182,14 +183,14 @@ function decodeCurrentValues(
   return new Map(currentPairs.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
-/** Describes how the response of a compiled operation (a move) contradicts the current values of the keys. */
-function describeObstacle(
-  { moves }: CompiledHistory,
+/** Describes how the response of the compiled operation at `index` contradicts the current values of the keys. */
+function describeContradiction(
+  { operations }: CompiledHistory,
   index: number,
   currentValues: ReadonlyMap<string, string | undefined>,
 ): string {
   const valuesByKey = new Map(currentValues);
-  const action = moves[index]?.operation.action;
+  const action = operations[index]?.originalOperation.action;
   for (const step of action === undefined ? [] : listSteps(action)) {
     const value = valuesByKey.get(step.key);
     const mismatch = describeMismatch(step, value);

@@ -1,5 +1,5 @@
 /**
- * The history of a run is the requests of its clients with their responses. This file represents a history in memory and as JSON lines, for our
+ * The history of a run consists of its clients' requests and their responses. This file represents a history in memory and as JSON lines, for our
  * own checker (check.ts) and for external ones.
  *
  * Each line holds one object. Times are nanoseconds as decimal strings, and `null` is an absent value:
@@ -46,9 +46,11 @@ export type Step =
     };
 
 /**
- * One step, or an atomic transaction of several, each of which sees the effects of those before it. A scan is a transaction with
- * a `get` for every key that could exist. A `cas` that fails changes nothing and does not stop the steps after it. So if a
- * transaction was rejected as a whole, only its reads should be recorded.
+ * A single step, or an atomic transaction of several steps. Each step sees the effects of the steps before it. A scan is recorded
+ * as a transaction with a `get` for every key that could exist.
+ *
+ * A `cas` that fails changes nothing, but the steps after it still run. If the store rejected a whole transaction, record only
+ * its reads.
  */
 export type Action = Step | { readonly kind: 'txn'; readonly steps: readonly Step[] };
 
@@ -187,7 +189,7 @@ export class HistoryReader {
     const { bytesMax, lineBytesMax } = this.#limits;
     if (this.#lineSplitter.hasOverflowed)
       throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
-    if (this.#byteCount > bytesMax) throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
+    if (this.#byteCount > bytesMax) throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in total`);
   }
 
   /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
@@ -207,7 +209,7 @@ export class HistoryReader {
     if (this.operationCount === operationsMax)
       throw new HistoryError(this.#lineCount, `more than ${operationsMax} operations`);
     if (this.#stepCount > stepsMax)
-      throw new HistoryError(this.#lineCount, `more than ${stepsMax} steps of transactions in all`);
+      throw new HistoryError(this.#lineCount, `more than ${stepsMax} transaction steps in total`);
     this.#operations.push(operation);
   }
 

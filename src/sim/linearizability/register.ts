@@ -2,96 +2,107 @@
  * A fast check for a single key that has only plain reads and writes, where no value is written twice. It needs no search, and
  * takes O(n log n) time (Gibbons and Korach, "Testing Shared Memories", 1997).
  *
- * A write and the reads that saw it form a group, which the paper calls a cluster. Let f be the first end and s the last start in
- * a group. If f < s, the group is *fixed*: the key must have had this value throughout the interval [f, s]. Otherwise the group
- * can be linearized anywhere within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing.
- * The history is linearizable if and only if no two fixed intervals overlap, and no fixed interval contains the [s, f] of another
- * group.
+ * A write and the reads that saw its value form a group. Among the operations of a group, take the earliest end time and the
+ * latest start time. The interval between these two times is the group's *zone*. There are two kinds:
+ *
+ * In a *forward* zone, the earliest end comes before the latest start. The key must have had the group's value throughout the
+ * zone.
+ *
+ * In a *backward* zone, all operations of the group overlap, so the group can be linearized anywhere within the zone. A write
+ * with an unknown outcome that no read saw has a backward zone without an end, which conflicts with nothing.
+ *
+ * The history is linearizable if and only if no two forward zones overlap, and no forward zone contains a backward zone.
  */
 import { at } from '../../lib/assert.ts';
-import { type Move, type CompiledHistory, UNKNOWN_PAIR } from './moves.ts';
+import { type CompiledOperation, type CompiledHistory, UNKNOWN_VALUE_ID } from './moves.ts';
 
 export type RegisterResult =
-  /** The check does not apply, because the history has several keys, a cas or a deletion, or writes a value twice. */
+  /** The check does not apply, because the history has several keys, a compare-and-set or a deletion, or writes a value twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
-  /** The compiled operations (moves) with these indexes are enough to prove the violation. */
-  | { readonly kind: 'violation'; readonly conflictingMoves: readonly number[] };
+  /** The operations with these indexes are enough to prove the violation. */
+  | { readonly kind: 'violation'; readonly conflictingIndexes: readonly number[] };
 
-export function checkRegister({ keys, moves, initialPairs }: CompiledHistory): RegisterResult {
-  if (keys.length !== 1 || at(initialPairs, 0) === UNKNOWN_PAIR) return { kind: 'inapplicable' };
+export function checkRegister({ keys, operations, initialValueIds }: CompiledHistory): RegisterResult {
+  if (keys.length !== 1 || at(initialValueIds, 0) === UNKNOWN_VALUE_ID) return { kind: 'inapplicable' };
   // The initial value counts as written before everything else.
-  const initialGroup: ValueGroup = { writeIndex: undefined, firstEnd: -1, lastStart: -2, members: [] };
-  const groups = new Map<number, ValueGroup>([[at(initialPairs, 0), initialGroup]]);
-  for (const [index, move] of moves.entries()) {
-    const [instruction, ...others] = move.instructions;
+  const initialGroup: ValueGroup = { writeIndex: undefined, earliestEnd: -1, latestStart: -2, evidenceIndexes: [] };
+  const groups = new Map<number, ValueGroup>([[at(initialValueIds, 0), initialGroup]]);
+  for (const [index, operation] of operations.entries()) {
+    const [instruction, ...others] = operation.instructions;
     if (instruction === undefined || others.length > 0) return { kind: 'inapplicable' };
-    if (instruction.kind === 'require') continue;
-    if (instruction.kind !== 'write' || groups.has(instruction.pair)) return { kind: 'inapplicable' };
-    groups.set(instruction.pair, createGroup(index, move));
+    if (instruction.kind === 'expectEqual') continue;
+    if (instruction.kind !== 'write' || groups.has(instruction.valueId)) return { kind: 'inapplicable' };
+    groups.set(instruction.valueId, createGroup(index, operation));
   }
-  for (const [index, move] of moves.entries()) {
-    const [instruction] = move.instructions;
-    if (instruction?.kind !== 'require') continue;
-    const group = groups.get(instruction.pair);
-    if (group === undefined) return { kind: 'violation', conflictingMoves: [index] };
-    if (group.writeIndex !== undefined && move.end < at(moves, group.writeIndex).start)
-      return { kind: 'violation', conflictingMoves: [group.writeIndex, index] };
-    addRead(group, index, move, moves);
+  for (const [index, operation] of operations.entries()) {
+    const [instruction] = operation.instructions;
+    if (instruction?.kind !== 'expectEqual') continue;
+    const group = groups.get(instruction.valueId);
+    if (group === undefined) return { kind: 'violation', conflictingIndexes: [index] };
+    if (group.writeIndex !== undefined && operation.end < at(operations, group.writeIndex).start)
+      return { kind: 'violation', conflictingIndexes: [group.writeIndex, index] };
+    addRead(group, index, operation, operations);
   }
-  const conflictingMoves = findConflict([...groups.values()]);
-  return conflictingMoves === undefined ? { kind: 'linearizable' } : { kind: 'violation', conflictingMoves };
+  const conflictingIndexes = findConflict([...groups.values()]);
+  return conflictingIndexes === undefined ? { kind: 'linearizable' } : { kind: 'violation', conflictingIndexes };
 }
 
 /** A write and the reads that saw its value. */
 interface ValueGroup {
   readonly writeIndex: number | undefined;
-  firstEnd: number;
-  lastStart: number;
-  /** The indexes of the write and of the moves that determine `firstEnd` and `lastStart`. */
-  members: readonly number[];
+  earliestEnd: number;
+  latestStart: number;
+  /** The indexes of the write and of the operations that determine `earliestEnd` and `latestStart`. */
+  evidenceIndexes: readonly number[];
 }
 
-function createGroup(index: number, { start, end }: Move): ValueGroup {
-  return { writeIndex: index, firstEnd: end, lastStart: start, members: [index] };
+function createGroup(index: number, { start, end }: CompiledOperation): ValueGroup {
+  return { writeIndex: index, earliestEnd: end, latestStart: start, evidenceIndexes: [index] };
 }
 
-function addRead(group: ValueGroup, index: number, { start, end }: Move, moves: readonly Move[]): void {
-  if (end >= group.firstEnd && start <= group.lastStart) return;
-  group.firstEnd = Math.min(group.firstEnd, end);
-  group.lastStart = Math.max(group.lastStart, start);
-  const { firstEnd, lastStart, writeIndex } = group;
-  group.members = [...group.members, index].filter((member) => {
-    const move = at(moves, member);
-    return member === writeIndex || move.end === firstEnd || move.start === lastStart;
+function addRead(
+  group: ValueGroup,
+  index: number,
+  { start, end }: CompiledOperation,
+  operations: readonly CompiledOperation[],
+): void {
+  if (end >= group.earliestEnd && start <= group.latestStart) return;
+  group.earliestEnd = Math.min(group.earliestEnd, end);
+  group.latestStart = Math.max(group.latestStart, start);
+  const { earliestEnd, latestStart, writeIndex } = group;
+  group.evidenceIndexes = [...group.evidenceIndexes, index].filter((evidenceIndex) => {
+    const operation = at(operations, evidenceIndex);
+    return evidenceIndex === writeIndex || operation.end === earliestEnd || operation.start === latestStart;
   });
 }
 
-/** Finds two groups whose intervals conflict, and returns their members. */
+/** Finds two groups whose zones conflict, and returns the indexes of the operations that prove the conflict. */
 function findConflict(groups: readonly ValueGroup[]): readonly number[] | undefined {
-  const fixedGroups = groups.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
-  fixedGroups.sort((a, b) => a.firstEnd - b.firstEnd);
-  for (const [i, group] of fixedGroups.entries()) {
-    const next = fixedGroups[i + 1];
-    if (next !== undefined && next.firstEnd < group.lastStart) return [...group.members, ...next.members];
+  const forwardGroups = groups.filter(({ earliestEnd, latestStart }) => earliestEnd < latestStart);
+  forwardGroups.sort((a, b) => a.earliestEnd - b.earliestEnd);
+  for (const [i, group] of forwardGroups.entries()) {
+    const next = forwardGroups[i + 1];
+    if (next !== undefined && next.earliestEnd < group.latestStart)
+      return [...group.evidenceIndexes, ...next.evidenceIndexes];
   }
   for (const group of groups) {
-    if (group.firstEnd < group.lastStart) continue;
-    const enclosingGroup = findLastBefore(fixedGroups, group.lastStart);
-    if (enclosingGroup !== undefined && group.firstEnd < enclosingGroup.lastStart)
-      return [...group.members, ...enclosingGroup.members];
+    if (group.earliestEnd < group.latestStart) continue;
+    const enclosingGroup = findLastBefore(forwardGroups, group.latestStart);
+    if (enclosingGroup !== undefined && group.earliestEnd < enclosingGroup.latestStart)
+      return [...group.evidenceIndexes, ...enclosingGroup.evidenceIndexes];
   }
   return undefined;
 }
 
-/** Finds the last fixed group whose interval begins before this position. The intervals must be sorted and disjoint. */
-function findLastBefore(fixedGroups: readonly ValueGroup[], position: number): ValueGroup | undefined {
+/** Finds the last group whose forward zone begins before this position. The zones must be sorted and disjoint. */
+function findLastBefore(forwardGroups: readonly ValueGroup[], position: number): ValueGroup | undefined {
   let low = 0;
-  let high = fixedGroups.length;
+  let high = forwardGroups.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (at(fixedGroups, middle).firstEnd < position) low = middle + 1;
+    if (at(forwardGroups, middle).earliestEnd < position) low = middle + 1;
     else high = middle;
   }
-  return fixedGroups[low - 1];
+  return forwardGroups[low - 1];
 }

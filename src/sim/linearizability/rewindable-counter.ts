@@ -1,6 +1,9 @@
 /** A counter of the events of a run, which can be rewound together with the run. */
 
-/** The times of this many of the latest events are kept. A recorded run keeps about the same number of requests. */
+/**
+ * The maximum number of event times that are kept. It matches the number of actions that a recording holds, which limits how far
+ * a run can be rewound.
+ */
 const TIMES_MAX = 100_000;
 
 export class RewindableCounter {
@@ -22,9 +25,9 @@ export class RewindableCounter {
   add(atMs: number): void {
     this.#timesMs.push(atMs);
     if (this.#timesMs.length <= TIMES_MAX) return;
-    const forgottenCount = TIMES_MAX / 2;
-    this.#droppedCount += forgottenCount;
-    this.#timesMs = this.#timesMs.slice(forgottenCount);
+    const dropCount = TIMES_MAX / 2;
+    this.#droppedCount += dropCount;
+    this.#timesMs = this.#timesMs.slice(dropCount);
   }
 
   /** Removes all events after `atMs`. */

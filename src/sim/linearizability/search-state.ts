@@ -1,33 +1,33 @@
 /**
- * The state of a search for a linearization: the moves (compiled operations, see moves.ts) that have not been linearized yet, and
- * the configurations (nodes of the search tree) that have failed.
+ * The data structures of the search for a linearization: the operations that have not been linearized yet, and a cache of the
+ * search states that have failed. {@link CompiledOperation} defines certain and uncertain operations.
  */
 import { at } from '../../lib/assert.ts';
-import type { Move } from './moves.ts';
+import type { CompiledOperation } from './moves.ts';
 
 /**
- * The starts and ends of the moves that are not linearized yet, in the order of time. They are kept in doubly linked lists, so
- * that a move is removed and restored with a few assignments (Knuth's dancing links). Certain and uncertain moves are in separate
- * lists.
+ * The starts and ends of the operations that are not linearized yet, in the order of time. They are kept in doubly linked lists,
+ * so that an operation is removed and restored with a few assignments (Knuth's dancing links). Certain and uncertain operations
+ * are in separate lists.
  */
-export class RemainingMoves {
-  readonly #moves: readonly Move[];
+export class RemainingOperations {
+  readonly #operations: readonly CompiledOperation[];
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   /**
-   * For each position, the index of the move that starts there, or the bitwise complement of the index of the move that ends
-   * there.
+   * For each position, the index of the operation that starts there, or the bitwise complement of the index of the operation that
+   * ends there.
    */
   readonly #events: Int32Array;
   readonly #uncertainHead: number;
 
-  constructor(moves: readonly Move[], positionCount: number) {
-    this.#moves = moves;
+  constructor(operations: readonly CompiledOperation[], positionCount: number) {
+    this.#operations = operations;
     this.#next = new Int32Array(positionCount + 2);
     this.#previous = new Int32Array(positionCount + 2);
     this.#events = new Int32Array(positionCount + 2);
     this.#uncertainHead = positionCount + 1;
-    for (const [index, { start, end, isCertain }] of moves.entries()) {
+    for (const [index, { start, end, isCertain }] of operations.entries()) {
       this.#events[start] = index;
       if (isCertain) this.#events[end] = ~index;
     }
@@ -35,7 +35,7 @@ export class RemainingMoves {
     let lastUncertain = this.#uncertainHead;
     for (let position = 1; position <= positionCount; position++) {
       const event = at(this.#events, position);
-      if (at(moves, Math.max(event, ~event)).isCertain) {
+      if (at(operations, Math.max(event, ~event)).isCertain) {
         this.#link(lastCertain, position);
         lastCertain = position;
       } else {
@@ -47,7 +47,7 @@ export class RemainingMoves {
     this.#link(lastUncertain, this.#uncertainHead);
   }
 
-  /** Whether no certain move remains. */
+  /** Whether no certain operation remains. */
   get isEmpty(): boolean {
     return this.#next[0] === 0;
   }
@@ -62,36 +62,36 @@ export class RemainingMoves {
     return at(this.#next, position);
   }
 
-  /** Whether a move ends at this position, or the position is 0, which marks the end of the list. */
+  /** Whether an operation ends at this position, or the position is 0, which marks the end of the list. */
   isEnd(position: number): boolean {
     return position === 0 || at(this.#events, position) < 0;
   }
 
-  /** Returns the index of the move that starts at this position. */
-  getMoveAt(position: number): number {
+  /** Returns the index of the operation that starts at this position. */
+  getOperationIndexAt(position: number): number {
     return at(this.#events, position);
   }
 
-  /** Returns the uncertain moves that started before this position. */
+  /** Returns the uncertain operations that started before this position. */
   listUncertainBefore(position: number): readonly number[] {
-    const moveIndexes: number[] = [];
+    const operationIndexes: number[] = [];
     let next = at(this.#next, this.#uncertainHead);
     for (; next !== this.#uncertainHead && next < position; next = this.getNext(next))
-      moveIndexes.push(this.getMoveAt(next));
-    return moveIndexes;
+      operationIndexes.push(this.getOperationIndexAt(next));
+    return operationIndexes;
   }
 
   remove(index: number): void {
-    const { start, end, isCertain } = at(this.#moves, index);
+    const { start, end, isCertain } = at(this.#operations, index);
     // The end is unlinked first. Otherwise the start could still point to the removed end, and a loop that is currently at the
     // start would continue there.
     if (isCertain) this.#link(at(this.#previous, end), at(this.#next, end));
     this.#link(at(this.#previous, start), at(this.#next, start));
   }
 
-  /** Restores the move that was removed last. */
+  /** Restores the operation that was removed last. */
   restore(index: number): void {
-    const { start, end, isCertain } = at(this.#moves, index);
+    const { start, end, isCertain } = at(this.#operations, index);
     this.#insert(start);
     if (isCertain) this.#insert(end);
   }
@@ -113,70 +113,69 @@ export class RemainingMoves {
 const CACHE_WORDS_MAX = 40_000_000;
 const ENTRY_OVERHEAD_WORDS = 24;
 
-/**
- * A cache of the configurations from which no valid order can be completed. They are looked up by hash, and then compared in
- * full.
- */
-export class FailedConfigurations {
-  readonly #currentPairs: Int32Array;
+/** A cache of the states from which no valid order can be completed. They are looked up by hash, and then compared in full. */
+export class FailedStateCache {
+  readonly #currentValueIds: Int32Array;
   readonly #linearizedFlags: Uint8Array;
   readonly #entries = new Map<number, Int32Array[]>();
   #wordCount = 0;
-  #pairsHash = 0;
+  #valuesHash = 0;
 
-  /** @param currentPairs the current pairs of the keys, shared with the search */
-  constructor(currentPairs: Int32Array, moveCount: number) {
-    this.#currentPairs = currentPairs;
-    this.#linearizedFlags = new Uint8Array(moveCount);
+  /** @param currentValueIds the id of each key's current value. The search owns and updates this array. */
+  constructor(currentValueIds: Int32Array, operationCount: number) {
+    this.#currentValueIds = currentValueIds;
+    this.#linearizedFlags = new Uint8Array(operationCount);
   }
 
-  /** Must be called when a key changes from one pair to another. */
-  updatePair(oldPair: number, newPair: number): void {
-    this.#pairsHash ^= mixBits(oldPair) ^ mixBits(newPair);
+  /** Must be called when the value of a key changes. */
+  updateValue(oldValueId: number, newValueId: number): void {
+    this.#valuesHash ^= mixBits(oldValueId) ^ mixBits(newValueId);
   }
 
-  /** Must be called when an uncertain move is linearized, and when that is undone. */
+  /** Must be called when an uncertain operation is linearized, and when that is undone. */
   setLinearized(index: number, isLinearized: boolean): void {
     this.#linearizedFlags[index] = isLinearized ? 1 : 0;
   }
 
   /**
-   * Whether the current configuration is known to fail. That is the case if it has failed before with the same uncertain moves
-   * available, or with additional ones.
+   * Whether the current state is known to fail. That is the case if the same state has failed before while at least the same
+   * uncertain operations were still available.
    */
-  has(firstEnd: number, pendingMoves: readonly number[]): boolean {
-    const entries = this.#entries.get(this.#hash(firstEnd, pendingMoves));
-    return entries?.some((entry) => this.#covers(entry, firstEnd, pendingMoves)) === true;
+  has(earliestEnd: number, pendingIndexes: readonly number[]): boolean {
+    const entries = this.#entries.get(this.#hash(earliestEnd, pendingIndexes));
+    return entries?.some((entry) => this.#covers(entry, earliestEnd, pendingIndexes)) === true;
   }
 
-  /** Stores the current configuration as failed. `linearizedMoves` lists the uncertain moves that have been linearized. */
-  add(firstEnd: number, pendingMoves: readonly number[], linearizedMoves: readonly number[]): void {
+  /**
+   * Stores the current state as failed. `linearizedUncertainIndexes` lists the uncertain operations that have been linearized.
+   */
+  add(earliestEnd: number, pendingIndexes: readonly number[], linearizedUncertainIndexes: readonly number[]): void {
     if (this.#wordCount > CACHE_WORDS_MAX) return;
     const entry = Int32Array.from([
-      firstEnd,
-      pendingMoves.length,
-      ...pendingMoves,
-      ...this.#currentPairs,
-      ...linearizedMoves,
+      earliestEnd,
+      pendingIndexes.length,
+      ...pendingIndexes,
+      ...this.#currentValueIds,
+      ...linearizedUncertainIndexes,
     ]);
     this.#wordCount += entry.length + ENTRY_OVERHEAD_WORDS;
-    const hash = this.#hash(firstEnd, pendingMoves);
+    const hash = this.#hash(earliestEnd, pendingIndexes);
     const entries = this.#entries.get(hash);
     if (entries === undefined) this.#entries.set(hash, [entry]);
     else entries.push(entry);
   }
 
-  #hash(firstEnd: number, pendingMoves: readonly number[]): number {
-    let hash = this.#pairsHash ^ mixBits(firstEnd);
-    for (const index of pendingMoves) hash = mixBits(hash ^ index);
+  #hash(earliestEnd: number, pendingIndexes: readonly number[]): number {
+    let hash = this.#valuesHash ^ mixBits(earliestEnd);
+    for (const index of pendingIndexes) hash = mixBits(hash ^ index);
     return hash;
   }
 
-  #covers(entry: Int32Array, firstEnd: number, pendingMoves: readonly number[]): boolean {
-    if (entry[0] !== firstEnd || entry[1] !== pendingMoves.length) return false;
+  #covers(entry: Int32Array, earliestEnd: number, pendingIndexes: readonly number[]): boolean {
+    if (entry[0] !== earliestEnd || entry[1] !== pendingIndexes.length) return false;
     let offset = 2;
-    for (const index of pendingMoves) if (entry[offset++] !== index) return false;
-    for (const pair of this.#currentPairs) if (entry[offset++] !== pair) return false;
+    for (const index of pendingIndexes) if (entry[offset++] !== index) return false;
+    for (const valueId of this.#currentValueIds) if (entry[offset++] !== valueId) return false;
     for (; offset < entry.length; offset++) if (this.#linearizedFlags[at(entry, offset)] === 0) return false;
     return true;
   }

@@ -1,8 +1,7 @@
 /**
  * Searches for an order in which operations could have taken effect one after the other. This is the algorithm of Wing and Gong
  * ("Testing and Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in
- * Porcupine. The search works on compiled operations, which are called moves; moves.ts defines that term, as well as "pair",
- * "certain" and "uncertain".
+ * Porcupine. An operation is *certain* if it succeeded, and *uncertain* if its outcome is unknown.
  *
  * The next operation of an order can be any remaining operation that started before the earliest end of a remaining operation.
  * There are three optimizations.
@@ -13,9 +12,8 @@
  * Second, a write is not linearized while a remaining operation still needs the old value, unless a remaining operation can write
  * that value again.
  *
- * Third, only failed configurations are cached, so a history with an obvious order needs no memory. A configuration consists of
- * the values of the keys and the remaining operations. A cached failure also covers the same configuration with fewer uncertain
- * moves left.
+ * Third, only failed search states are cached, so a history with an obvious order needs no memory. A state consists of the values
+ * of the keys and the remaining operations. A cached failure also covers the same state with fewer uncertain operations left.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Operation } from './history.ts';
@@ -23,17 +21,17 @@ import {
   type InitialState,
   compileHistory,
   type Instruction,
-  type ValueDemand,
-  computeDemand,
-  type Move,
+  type ValueUsage,
+  countValueUsage,
+  type CompiledOperation,
   type CompiledHistory,
-  UNKNOWN_PAIR,
+  UNKNOWN_VALUE_ID,
 } from './moves.ts';
 import { checkRegister } from './register.ts';
-import { FailedConfigurations, RemainingMoves } from './search-state.ts';
+import { FailedStateCache, RemainingOperations } from './search-state.ts';
 
 export interface SearchLimits {
-  /** The maximum number of moves to try. */
+  /** The maximum number of operations to try. */
   readonly stepsMax: number;
   /** Polled periodically. Returning true ends the search. */
   readonly shouldStop?: (() => boolean) | undefined;
@@ -41,22 +39,26 @@ export interface SearchLimits {
 
 /** An order that cannot be continued. */
 export interface DeadEnd {
-  /** The longest order, as indexes of moves. */
+  /** The longest order, as indexes of operations. */
   readonly order: readonly number[];
-  /** The moves that could come next according to their times. None of them is possible with the current values. */
-  readonly pendingMoves: readonly number[];
-  /** The pair of each key after that order. */
-  readonly currentPairs: readonly number[];
+  /**
+   * The indexes of the operations that could come next according to their times. None of them is possible with the current
+   * values.
+   */
+  readonly pendingIndexes: readonly number[];
+  /** The value id of each key after that order. */
+  readonly currentValueIds: readonly number[];
 }
 
-/** The result of a search, and the number of moves tried. */
+/** The result of a search, and the number of operations tried. */
 export interface SearchResult {
   readonly kind: 'linearizable' | 'violation' | 'undecided';
   readonly steps: number;
 }
 
 /**
- * Checks operations as one object, even if they have several keys. Uses the fast check where it applies, and a search otherwise.
+ * Checks the operations as a single history, without splitting them by key. Uses the fast register check where it applies, and a
+ * search otherwise.
  */
 export function checkOperations(
   operations: readonly Operation[],
@@ -73,8 +75,8 @@ export function search(compiled: CompiledHistory, limits: SearchLimits): SearchR
 }
 
 /**
- * Finds the longest valid prefix of an order for moves that are not linearizable. Returns undefined if the limits are too low to
- * find it.
+ * Finds the longest valid prefix of an order for operations that are not linearizable. Returns undefined if the limits are too
+ * low to find it.
  */
 export function findDeadEnd(compiled: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {
   const exhaustiveSearch = new Search(compiled, limits, true);
@@ -84,125 +86,122 @@ export function findDeadEnd(compiled: CompiledHistory, limits: SearchLimits): De
 const STEPS_BETWEEN_POLLS = 1024;
 
 class Search {
-  readonly #moves: readonly Move[];
+  readonly #operations: readonly CompiledOperation[];
   readonly #limits: SearchLimits;
-  /** Whether the search follows every order to its end and keeps the longest, as an explanation needs. */
+  /** Whether the search follows every order to its end and keeps the longest one, which is used to explain a violation. */
   readonly #isExhaustive: boolean;
-  readonly #demand: ValueDemand;
-  readonly #remainingMoves: RemainingMoves;
-  readonly #failedConfigurations: FailedConfigurations;
-  /** The current pair of each key. */
-  readonly #currentPairs: Int32Array;
-  /** Alternating keys and their previous pairs, with which writes are undone. */
+  readonly #valueUsage: ValueUsage;
+  readonly #remainingOperations: RemainingOperations;
+  readonly #failedStates: FailedStateCache;
+  /** The current value id of each key. */
+  readonly #currentValueIds: Int32Array;
+  /** The log for undoing writes. Each write appends two numbers: the id of the key, and the id of its previous value. */
   readonly #undoLog: number[] = [];
-  /** The indexes of the moves that have been linearized so far, in that order. */
+  /** The indexes of the operations that have been linearized so far, in that order. */
   readonly #order: number[] = [];
-  readonly #linearizedUncertainMoves: number[] = [];
+  readonly #linearizedUncertainIndexes: number[] = [];
   #steps = 0;
   #nextPollStep = 0;
-  deepestDeadEnd: DeadEnd = { order: [], pendingMoves: [], currentPairs: [] };
+  deepestDeadEnd: DeadEnd = { order: [], pendingIndexes: [], currentValueIds: [] };
 
-  constructor({ moves, initialPairs, positionCount }: CompiledHistory, limits: SearchLimits, isExhaustive: boolean) {
-    this.#moves = moves;
+  constructor(
+    { operations, initialValueIds, positionCount }: CompiledHistory,
+    limits: SearchLimits,
+    isExhaustive: boolean,
+  ) {
+    this.#operations = operations;
     this.#limits = limits;
     this.#isExhaustive = isExhaustive;
-    this.#demand = computeDemand(moves);
-    this.#remainingMoves = new RemainingMoves(moves, positionCount);
-    this.#currentPairs = Int32Array.from(initialPairs);
-    this.#failedConfigurations = new FailedConfigurations(this.#currentPairs, moves.length);
+    this.#valueUsage = countValueUsage(operations);
+    this.#remainingOperations = new RemainingOperations(operations, positionCount);
+    this.#currentValueIds = Int32Array.from(initialValueIds);
+    this.#failedStates = new FailedStateCache(this.#currentValueIds, operations.length);
   }
 
   run(): SearchResult {
-    if (!this.#isExhaustive && this.#hasUnsatisfiableMove()) return { kind: 'violation', steps: 0 };
-    const configurations: Configuration[] = [];
-    let configuration = this.#enterConfiguration();
+    if (!this.#isExhaustive && this.#hasUnsatisfiableOperation()) return { kind: 'violation', steps: 0 };
+    const stateStack: SearchState[] = [];
+    let state = this.#enterState();
     for (;;) {
-      if (configuration === undefined) return { kind: 'linearizable', steps: this.#steps };
-      const move = this.#tryNextCandidate(configuration);
-      if (move === 'stopped') return { kind: 'undecided', steps: this.#steps };
-      if (move !== undefined) {
-        configurations.push(configuration);
-        configuration = this.#enterConfiguration();
+      if (state === undefined) return { kind: 'linearizable', steps: this.#steps };
+      const chosenIndex = this.#tryNextCandidate(state);
+      if (chosenIndex === 'stopped') return { kind: 'undecided', steps: this.#steps };
+      if (chosenIndex !== undefined) {
+        stateStack.push(state);
+        state = this.#enterState();
         continue;
       }
-      if (this.#isExhaustive) this.#recordDeadEnd(configuration);
-      if (!configuration.isKnownToFail)
-        this.#failedConfigurations.add(
-          configuration.firstEnd,
-          configuration.pendingMoves,
-          this.#linearizedUncertainMoves,
-        );
-      this.#leaveConfiguration(configuration);
-      configuration = configurations.pop();
-      if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
-      this.#undoMove(configuration.undoStart);
+      if (this.#isExhaustive) this.#recordDeadEnd(state);
+      if (!state.isKnownToFail)
+        this.#failedStates.add(state.earliestEnd, state.pendingIndexes, this.#linearizedUncertainIndexes);
+      this.#leaveState(state);
+      state = stateStack.pop();
+      if (state === undefined) return { kind: 'violation', steps: this.#steps };
+      this.#undoOperation(state.undoStart);
     }
   }
 
-  /** Whether some move requires a value that the key does not have initially, and that no move writes. */
-  #hasUnsatisfiableMove(): boolean {
-    return this.#moves.some(({ instructions }) =>
+  /** Whether some operation requires a value that the key does not have initially, and that no operation writes. */
+  #hasUnsatisfiableOperation(): boolean {
+    return this.#operations.some(({ instructions }) =>
       instructions.some(
         (instruction) =>
-          instruction.kind === 'require' &&
-          !this.#canHavePair(instruction.key, instruction.pair) &&
-          this.#demand.isUnsatisfiable(instruction.pair),
+          instruction.kind === 'expectEqual' &&
+          !this.#canHaveValue(instruction.key, instruction.valueId) &&
+          this.#valueUsage.isUnsatisfiable(instruction.valueId),
       ),
     );
   }
 
   /**
-   * Linearizes all read-only moves whose responses match the current values, and lists the moves that may come next. Returns
-   * undefined when no certain move remains.
+   * Linearizes all read-only operations whose responses match the current values, and lists the operations that may come next.
+   * Returns undefined when no certain operation remains.
    */
-  #enterConfiguration(): Configuration | undefined {
-    const orderStart = this.#order.length;
-    const pendingMoves: number[] = [];
-    const remaining = this.#remainingMoves;
+  #enterState(): SearchState | undefined {
+    const orderLengthAtEntry = this.#order.length;
+    const pendingIndexes: number[] = [];
+    const remaining = this.#remainingOperations;
     let position = remaining.getFirst();
     for (; !remaining.isEnd(position); position = remaining.getNext(position)) {
-      const index = remaining.getMoveAt(position);
-      const move = at(this.#moves, index);
-      if (move.isReadOnly && this.#isPossible(move.instructions)) this.#linearize(index, move);
-      else pendingMoves.push(index);
+      const index = remaining.getOperationIndexAt(position);
+      const operation = at(this.#operations, index);
+      if (operation.isReadOnly && this.#isPossible(operation.instructions)) this.#linearize(index, operation);
+      else pendingIndexes.push(index);
     }
     if (remaining.isEmpty) return undefined;
-    const candidates = pendingMoves.filter((index) => this.#isCandidate(at(this.#moves, index)));
-    // The move that ends first is the best guess.
-    candidates.sort((a, b) => at(this.#moves, a).end - at(this.#moves, b).end);
+    const candidates = pendingIndexes.filter((index) => this.#isCandidate(at(this.#operations, index)));
+    // The operation that ends first is the best guess.
+    candidates.sort((a, b) => at(this.#operations, a).end - at(this.#operations, b).end);
     const signatures = new Set<number>();
     for (const index of remaining.listUncertainBefore(position)) {
-      const { instructions, signature } = at(this.#moves, index);
-      if (signatures.has(signature) || !this.#demand.isUseful(instructions)) continue;
+      const { instructions, signature } = at(this.#operations, index);
+      if (signatures.has(signature) || !this.#valueUsage.isUseful(instructions)) continue;
       signatures.add(signature);
       candidates.push(index);
     }
-    const isKnownToFail = this.#failedConfigurations.has(position, pendingMoves);
+    const isKnownToFail = this.#failedStates.has(position, pendingIndexes);
     return {
-      firstEnd: position,
-      pendingMoves,
+      earliestEnd: position,
+      pendingIndexes,
       candidates,
       triedCount: 0,
-      orderStart,
+      orderLengthAtEntry,
       undoStart: 0,
       isKnownToFail,
     };
   }
 
-  /**
-   * Linearizes the next possible candidate of this configuration, and returns its index. Returns undefined when no candidate is
-   * left.
-   */
-  #tryNextCandidate(configuration: Configuration): number | undefined | 'stopped' {
+  /** Linearizes the next possible candidate of this state, and returns its index. Returns undefined when no candidate is left. */
+  #tryNextCandidate(state: SearchState): number | undefined | 'stopped' {
     this.#steps += 1;
-    if (configuration.isKnownToFail) return undefined;
-    while (configuration.triedCount < configuration.candidates.length) {
-      const index = at(configuration.candidates, configuration.triedCount);
-      configuration.triedCount += 1;
+    if (state.isKnownToFail) return undefined;
+    while (state.triedCount < state.candidates.length) {
+      const index = at(state.candidates, state.triedCount);
+      state.triedCount += 1;
       this.#steps += 1;
       if (this.#shouldStop()) return 'stopped';
-      configuration.undoStart = this.#undoLog.length;
-      if (this.#tryMove(index)) return index;
+      state.undoStart = this.#undoLog.length;
+      if (this.#tryOperation(index)) return index;
     }
     return undefined;
   }
@@ -215,17 +214,17 @@ class Search {
   }
 
   /**
-   * Executes and linearizes a move. Returns false, and changes nothing, if the move is impossible or cannot lead to a complete
-   * order.
+   * Executes and linearizes an operation. Returns false, and changes nothing, if the operation is impossible or cannot lead to a
+   * complete order.
    */
-  #tryMove(index: number): boolean {
-    const move = at(this.#moves, index);
+  #tryOperation(index: number): boolean {
+    const operation = at(this.#operations, index);
     const undoStart = this.#undoLog.length;
-    if (!this.#execute(move.instructions) || (!move.isCertain && !this.#hasChangedSince(undoStart))) {
+    if (!this.#execute(operation.instructions) || (!operation.isCertain && !this.#hasChangedSince(undoStart))) {
       this.#revert(undoStart);
       return false;
     }
-    this.#linearize(index, move);
+    this.#linearize(index, operation);
     if (this.#isExhaustive || !this.#hasLostNeededValue(undoStart)) return true;
     this.#undoLinearize();
     this.#revert(undoStart);
@@ -233,32 +232,34 @@ class Search {
   }
 
   /**
-   * Whether a move is worth trying. Read-only moves that match the current values have already been linearized. A remaining
-   * read-only move is therefore worth trying only if it reads a key whose initial value is still unknown.
+   * Whether an operation is worth trying. Read-only operations that match the current values have already been linearized. A
+   * remaining read-only operation is therefore worth trying only if it reads a key whose initial value is still unknown.
    */
-  #isCandidate({ isReadOnly, instructions }: Move): boolean {
-    return !isReadOnly || instructions.some(({ key }) => this.#currentPairs[key] === UNKNOWN_PAIR);
+  #isCandidate({ isReadOnly, instructions }: CompiledOperation): boolean {
+    return !isReadOnly || instructions.some(({ key }) => this.#currentValueIds[key] === UNKNOWN_VALUE_ID);
   }
 
-  #canHavePair(key: number, pair: number): boolean {
-    return this.#currentPairs[key] === pair || this.#currentPairs[key] === UNKNOWN_PAIR;
+  #canHaveValue(key: number, valueId: number): boolean {
+    return this.#currentValueIds[key] === valueId || this.#currentValueIds[key] === UNKNOWN_VALUE_ID;
   }
 
   #execute(instructions: readonly Instruction[]): boolean {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'write':
-          this.#write(instruction.key, instruction.pair);
+          this.#write(instruction.key, instruction.valueId);
           break;
-        case 'swap':
-          if (this.#canHavePair(instruction.key, instruction.expected)) this.#write(instruction.key, instruction.pair);
+        case 'writeIfEqual':
+          if (this.#canHaveValue(instruction.key, instruction.expectedValueId))
+            this.#write(instruction.key, instruction.valueId);
           break;
-        case 'require':
-          if (!this.#canHavePair(instruction.key, instruction.pair)) return false;
-          if (this.#currentPairs[instruction.key] === UNKNOWN_PAIR) this.#write(instruction.key, instruction.pair);
+        case 'expectEqual':
+          if (!this.#canHaveValue(instruction.key, instruction.valueId)) return false;
+          if (this.#currentValueIds[instruction.key] === UNKNOWN_VALUE_ID)
+            this.#write(instruction.key, instruction.valueId);
           break;
-        case 'forbid':
-          if (this.#currentPairs[instruction.key] === instruction.pair) return false;
+        case 'expectNotEqual':
+          if (this.#currentValueIds[instruction.key] === instruction.valueId) return false;
           break;
         default:
           unreachable(instruction);
@@ -267,27 +268,27 @@ class Search {
     return true;
   }
 
-  /** Whether all instructions of a read-only move hold for the current values. */
+  /** Whether all instructions of a read-only operation hold for the current values. */
   #isPossible(instructions: readonly Instruction[]): boolean {
-    for (const { kind, key, pair } of instructions) {
-      if ((this.#currentPairs[key] === pair) !== (kind === 'require')) return false;
+    for (const { kind, key, valueId } of instructions) {
+      if ((this.#currentValueIds[key] === valueId) !== (kind === 'expectEqual')) return false;
     }
     return true;
   }
 
-  #write(key: number, pair: number): void {
-    const oldPair = at(this.#currentPairs, key);
-    this.#undoLog.push(key, oldPair);
-    this.#failedConfigurations.updatePair(oldPair, pair);
-    this.#currentPairs[key] = pair;
+  #write(key: number, valueId: number): void {
+    const oldValueId = at(this.#currentValueIds, key);
+    this.#undoLog.push(key, oldValueId);
+    this.#failedStates.updateValue(oldValueId, valueId);
+    this.#currentValueIds[key] = valueId;
   }
 
   #revert(undoStart: number): void {
     while (this.#undoLog.length > undoStart) {
-      const oldPair = this.#undoLog.pop() ?? 0;
+      const oldValueId = this.#undoLog.pop() ?? 0;
       const key = this.#undoLog.pop() ?? 0;
-      this.#failedConfigurations.updatePair(at(this.#currentPairs, key), oldPair);
-      this.#currentPairs[key] = oldPair;
+      this.#failedStates.updateValue(at(this.#currentValueIds, key), oldValueId);
+      this.#currentValueIds[key] = oldValueId;
     }
   }
 
@@ -295,69 +296,73 @@ class Search {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const key = at(this.#undoLog, i);
       const isFirstWriteOfKey = !this.#undoLog.slice(undoStart, i).some((other, n) => n % 2 === 0 && other === key);
-      if (isFirstWriteOfKey && this.#currentPairs[key] !== this.#undoLog[i + 1]) return true;
+      if (isFirstWriteOfKey && this.#currentValueIds[key] !== this.#undoLog[i + 1]) return true;
     }
     return false;
   }
 
-  /** Whether a write since `undoStart` overwrote a value that a remaining move requires and that cannot be written again. */
+  /** Whether a write since `undoStart` overwrote a value that a remaining operation requires and that cannot be written again. */
   #hasLostNeededValue(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
-      const oldPair = at(this.#undoLog, i + 1);
-      if (this.#currentPairs[at(this.#undoLog, i)] !== oldPair && this.#demand.isUnsatisfiable(oldPair)) return true;
+      const oldValueId = at(this.#undoLog, i + 1);
+      if (this.#currentValueIds[at(this.#undoLog, i)] !== oldValueId && this.#valueUsage.isUnsatisfiable(oldValueId))
+        return true;
     }
     return false;
   }
 
-  #linearize(index: number, move: Move): void {
+  #linearize(index: number, operation: CompiledOperation): void {
     this.#order.push(index);
-    this.#remainingMoves.remove(index);
-    this.#demand.updateCounts(move.instructions, -1);
-    if (move.isCertain) return;
-    this.#linearizedUncertainMoves.push(index);
-    this.#failedConfigurations.setLinearized(index, true);
+    this.#remainingOperations.remove(index);
+    this.#valueUsage.updateCounts(operation.instructions, -1);
+    if (operation.isCertain) return;
+    this.#linearizedUncertainIndexes.push(index);
+    this.#failedStates.setLinearized(index, true);
   }
 
   #undoLinearize(): void {
     const index = this.#order.pop() ?? 0;
-    const { instructions, isCertain } = at(this.#moves, index);
+    const { instructions, isCertain } = at(this.#operations, index);
     if (!isCertain) {
-      this.#linearizedUncertainMoves.pop();
-      this.#failedConfigurations.setLinearized(index, false);
+      this.#linearizedUncertainIndexes.pop();
+      this.#failedStates.setLinearized(index, false);
     }
-    this.#demand.updateCounts(instructions, 1);
-    this.#remainingMoves.restore(index);
+    this.#valueUsage.updateCounts(instructions, 1);
+    this.#remainingOperations.restore(index);
   }
 
-  /** Undoes the read-only moves that were linearized when the configuration was entered. */
-  #leaveConfiguration({ orderStart }: Configuration): void {
-    while (this.#order.length > orderStart) this.#undoLinearize();
+  /** Undoes the read-only operations that were linearized when the state was entered. */
+  #leaveState({ orderLengthAtEntry }: SearchState): void {
+    while (this.#order.length > orderLengthAtEntry) this.#undoLinearize();
   }
 
-  /** Undoes the last move with its writes. */
-  #undoMove(undoStart: number): void {
+  /** Undoes the last operation with its writes. */
+  #undoOperation(undoStart: number): void {
     this.#undoLinearize();
     this.#revert(undoStart);
   }
 
-  #recordDeadEnd({ pendingMoves }: Configuration): void {
-    if (this.deepestDeadEnd.pendingMoves.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length) return;
-    this.deepestDeadEnd = { order: [...this.#order], pendingMoves, currentPairs: [...this.#currentPairs] };
+  #recordDeadEnd({ pendingIndexes }: SearchState): void {
+    if (this.deepestDeadEnd.pendingIndexes.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length) return;
+    this.deepestDeadEnd = { order: [...this.#order], pendingIndexes, currentValueIds: [...this.#currentValueIds] };
   }
 }
 
 /** A node of the search tree. */
-interface Configuration {
-  /** The position of the first end among the remaining moves. Together with `pendingMoves`, it identifies the remaining moves. */
-  readonly firstEnd: number;
-  /** The remaining certain moves that started before `firstEnd`. */
-  readonly pendingMoves: readonly number[];
-  /** Moves that may come next, the best guess first. */
+interface SearchState {
+  /**
+   * The position of the earliest end among the remaining operations. Together with `pendingIndexes`, it identifies the remaining
+   * operations.
+   */
+  readonly earliestEnd: number;
+  /** The indexes of the remaining certain operations that started before `earliestEnd`. */
+  readonly pendingIndexes: readonly number[];
+  /** Operations that may come next, the best guess first. */
   readonly candidates: readonly number[];
   triedCount: number;
-  /** The length of the order before this configuration was entered. */
-  readonly orderStart: number;
-  /** The length of the undo log before the current move. */
+  /** The length of the order before this state was entered. */
+  readonly orderLengthAtEntry: number;
+  /** The length of the undo log before the current operation. */
   undoStart: number;
   readonly isKnownToFail: boolean;
 }

@@ -12,7 +12,7 @@ import { type InitialState, compileHistory, isRelevant, type CompiledHistory } f
 import { checkRegister } from './register.ts';
 
 /**
- * An operation that may be needed to show the violation, together with the weakest version of it that has been found to suffice.
+ * An operation that may be needed to show the violation. `weakened` is its weakest known version that still shows the violation.
  */
 export interface CandidateOperation {
   readonly original: Operation;
@@ -22,8 +22,8 @@ export interface CandidateOperation {
 /** The limit on the total work of all checks, counted in operations and search steps. When it is reached, shrinking stops. */
 const WORK_MAX = 3_000_000;
 /**
- * Each check may take this many steps, or twice as many as the original check if that is more. A check that exceeds its limit
- * counts as "no violation".
+ * The step limit of each check is twice the steps of the check that found the violation, but at least this number. A check that
+ * exceeds its limit counts as "no violation".
  */
 const CHECK_STEPS_MIN = 10_000;
 
@@ -36,7 +36,7 @@ export interface ShrunkHistory {
 }
 
 /**
- * Shrinks the non-linearizable operations of one object.
+ * Shrinks a set of operations that is not linearizable.
  *
  * @param steps the number of steps of the check that found the violation
  */
@@ -63,7 +63,7 @@ class Shrinker {
   run(): void {
     if (!this.#tryRegisterCheck()) {
       this.#trimEnd();
-      if (this.candidates.every(supportsUnknownState)) this.#trimBeginning();
+      if (this.candidates.every(supportsUnknownInitialState)) this.#trimBeginning();
     }
     // Reads are removed first. Once they are gone, nothing depends on many of the writes with an unknown outcome, so those writes
     // can be removed too.
@@ -85,7 +85,7 @@ class Shrinker {
     const registerResult = checkRegister(compiled);
     if (registerResult.kind !== 'violation') return false;
     const conflictingOperations = new Set(
-      registerResult.conflictingMoves.map((index) => at(compiled.moves, index).operation),
+      registerResult.conflictingIndexes.map((index) => at(compiled.operations, index).originalOperation),
     );
     return this.#acceptIfViolation(this.candidates.filter(({ weakened }) => conflictingOperations.has(weakened)));
   }
@@ -155,8 +155,8 @@ class Shrinker {
 
   #acceptIfViolation(candidates: readonly CandidateOperation[]): boolean {
     if (!this.#isViolation(candidates)) return false;
-    const { moves } = compileCandidates(candidates, this.initialState);
-    const neededOperations = new Set(moves.map(({ operation }) => operation));
+    const { operations } = compileCandidates(candidates, this.initialState);
+    const neededOperations = new Set(operations.map(({ originalOperation }) => originalOperation));
     this.candidates = candidates.filter(({ weakened }) => neededOperations.has(weakened));
     return true;
   }
@@ -203,7 +203,7 @@ export function takeSuffix(candidates: readonly CandidateOperation[], start: big
 }
 
 /** Whether the search supports this operation with unknown initial values; see {@link InitialState}. */
-function supportsUnknownState({ weakened: { action, outcome } }: CandidateOperation): boolean {
+function supportsUnknownInitialState({ weakened: { action, outcome } }: CandidateOperation): boolean {
   if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }

@@ -1,6 +1,6 @@
 /**
  * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments cite.
- * "oxide-kv (Rust)" is a separate Raft store of the same name, written in Rust. Like the mutants of the Raft rules, these mutants
+ * "oxide-kv (Rust)" is a separate project that has the same name as this one. Like the mutants of the Raft rules, these mutants
  * are used in lessons and prove that the simulator finds such bugs.
  */
 import { getExhaustedResource } from '../../lib/errors.ts';
@@ -20,7 +20,7 @@ export interface SafetyHookMutant {
 
 /** At least one mutant of every safety hook. Mutants are never used in production. */
 export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
-  // ra #145, openraft #2096: retries applied twice after a snapshot.
+  // ra #145, openraft #2096: retries were applied twice after a snapshot.
   defineMutant(
     'snapshot-without-sessions',
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
@@ -30,10 +30,10 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant('ignores-a-failed-sync', 'A node continues after a failed write or sync, as if the data were durable.', {
     shouldStopAfter: () => false,
   }),
-  // This store once had this bug, so a brief excess of connections stopped a node permanently.
+  // This store once had this bug: a short burst of connections stopped a node permanently.
   defineMutant(
     'stops-when-out-of-descriptors',
-    'A node that has no free file descriptor takes that for a disk failure, and stops.',
+    'A node that has no free file descriptor treats the error as a disk failure, and stops.',
     { shouldWaitAfter: (error) => getExhaustedResource(error) === 'space' },
   ),
   // All four Raft packages on npm have this bug. etcd offers it as the flag --unsafe-no-fsync.
@@ -62,7 +62,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
   defineMutant(
     'truncates-only-in-memory',
-    'Entries that were truncated because they conflict with the leader are back after a restart.',
+    'Entries that were truncated because they conflict with the leader reappear after a restart.',
     { getLastIndexAfterReplay: (writtenEnd, previousEnd) => Math.max(writtenEnd, previousEnd) },
   ),
   // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
@@ -80,7 +80,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   ),
   defineMutant(
     'checks-the-lease-with-stale-time',
-    'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
+    'A leader checks its lease against a time that it read earlier, even if the process has since been paused.',
     { getLeaseCheckMs: (turnMs) => turnMs },
   ),
   // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.

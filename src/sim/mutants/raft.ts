@@ -1,6 +1,6 @@
 /**
  * Mutants of the Raft rules in raft/rules.ts. Each mutant breaks one rule, and most reproduce bugs of real systems, which the
- * comments cite. "oxide-kv (Rust)" is a separate Raft store of the same name, written in Rust. Lessons use mutants to show the
+ * comments cite. "oxide-kv (Rust)" is a separate project that has the same name as this one. Lessons use mutants to show the
  * purpose of a rule, and tests prove that the simulator finds each mutant.
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
@@ -24,7 +24,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     { isUpToDate: (candidate, ownLast) => candidate.index >= ownLast.index },
   ),
   defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
-  // oxide-kv (Rust), handle_pre_vote: does not check for recent messages of a leader. Thesis §4.2.3.
+  // oxide-kv (Rust), handle_pre_vote: the voter does not check whether it recently heard from a leader. See §4.2.3 of Ongaro's
+  // thesis.
   defineMutant(
     'votes-despite-a-live-leader',
     'A voter grants votes although it still receives heartbeats from its leader.',
@@ -52,7 +53,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
         : RULES.electionResult(quorums, votes),
   }),
   // oxide-kv (Rust), node.rs:1145: the node checks neither its own role nor the term of a response.
-  defineMutant('counts-old-replies', 'Replies from an earlier term count in the present one.', {
+  defineMutant('counts-old-replies', 'Replies from an earlier term are counted in the current term.', {
     isCurrentReply: () => true,
   }),
   // liferaft: the check of the previous entry ignores its term.
@@ -114,7 +115,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // This store once had this bug: a flipped bit brought back entries that had been overwritten. See also etcd #13509 and #16220.
   defineMutant(
     'commits-by-heartbeat',
-    'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
+    'A follower adopts the commit index of a heartbeat, although its damaged log may differ from what it acknowledged.',
     { heartbeatCommit: (commit) => commit },
   ),
   // etcd #7331, oxide-kv (Rust) become_leader: a new leader appends no no-op, and reads at the old commit index.
@@ -142,7 +143,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the failing run.
   defineMutant(
     'joint-counts-the-union',
-    'In a joint configuration, one majority of all old and new voters together decides.',
+    'In a joint configuration, a single majority of the combined old and new voters counts as a quorum.',
     {
       quorums: ({ voters, outgoing }) => [[...new Set([...outgoing, ...voters])]],
     },
@@ -186,7 +187,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
     { canBypassLease: () => true },
   ),
-  defineMutant('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {
+  defineMutant('leases-through-a-transfer', 'A leader keeps serving lease reads during a leadership transfer.', {
     canBaseLeaseOnRound: () => true,
   }),
   // jraft #34: there were two leaders for two seconds.
@@ -200,7 +201,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // etcd-io/raft #166: the quorum is checked only once per election timeout, so the result may be up to two timeouts old.
   defineMutant(
     'leases-for-two-timeouts',
-    'A lease lasts until the next check of the quorum, longer than any voter withholds its vote.',
+    'A lease lasts until the next check of the quorum, so it may still be valid when the voters elect a new leader.',
     { leaseExpiry: ({ sentMs, electionMs }) => sentMs + 2 * electionMs },
   ),
   // etcd and raft-rs count the ticks of each node, without a margin for clock drift.
@@ -243,7 +244,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // This store once had this bug, while its README allowed a wiped node to be added again under its old id.
   defineMutant(
     'votes-with-an-empty-disk',
-    'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',
+    'A node that was removed, wiped and added again replays an old configuration that lists it as a voter, and votes as if it had never voted.',
     { assumedLostLogOnJoin: () => ({ index: 0, term: 0 }) },
   ),
   // raft-core, and oxide-kv (Rust) node.rs:1972: any snapshot replaces the state machine, however old it is.
@@ -253,7 +254,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // openraft 674e78aa.
   defineMutant(
     'snapshot-keeps-conflicting-entries',
-    'Entries after an installed snapshot stay although they conflict with it.',
+    'Entries after an installed snapshot are kept although the log conflicts with the snapshot.',
     {
       shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
     },

@@ -2,15 +2,15 @@
  * The actions that a user can perform on a cluster. One table defines how each action is formatted as a command and how it is
  * executed. Key bindings, the prompt and scripts all use this table.
  */
-import type { MessageAction, TimeAction, ShownCluster, TimeControl } from '../time-travel/api.ts';
+import type { MessageAction, TimeAction, InteractiveCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { type Groups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
+import { type PartitionGroups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
 import type { Condition } from './conditions.ts';
 import { type ClientRequest, formatRequest } from './client-request.ts';
 import type { WatchFault } from '../../net/watch-faults.ts';
 import type { RequestFault, RequestFaults } from './request-faults.ts';
-import type { DemoLoad } from './workload.ts';
+import type { DemoWorkload } from './workload.ts';
 
 /** A membership change, a leadership transfer or a snapshot. `node` is its target. */
 export type ClusterChange =
@@ -45,11 +45,11 @@ interface ActionFields {
   readonly timeout: NodeTarget;
   readonly isolate: NodeTarget;
   readonly rejoin: NodeTarget;
-  /** Injects a fault into the disk or the clock of a node, or ends it. */
+  /** Injects a fault into the disk or the clock of a node, or removes the fault. */
   readonly disk: NodeTarget & Pick<Hardware, 'disk'>;
   readonly clock: NodeTarget & Pick<Hardware, 'clock'>;
   readonly restartAll: object;
-  readonly partition: { readonly groups: Groups };
+  readonly partition: { readonly groups: PartitionGroups };
   readonly heal: object;
   /** Replaces the faults of one direction between two nodes. */
   readonly link: { readonly from: number; readonly to: number; readonly faults: LinkFaults };
@@ -59,7 +59,7 @@ interface ActionFields {
   /** `rate` is in writes per second. If it is omitted, the workload of the lessons is used. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
   readonly time: { readonly action: TimeAction };
-  /** Advances virtual time at full speed by `ms`, or until the condition holds. */
+  /** Advances virtual time by `ms` as fast as possible, and stops early once the condition `until` holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
   /** Expires a lease immediately. The lease is identified by its id or by one of its keys. */
   readonly expire: { readonly keyOrLeaseId: string };
@@ -110,13 +110,13 @@ export interface TestServerContext {
 
 /** What actions need from the executor that runs them (executor.ts). */
 export interface ActionContext {
-  readonly cluster: ShownCluster;
+  readonly cluster: InteractiveCluster;
   /** Reading this property throws an OxideError if the cluster runs in real time. */
   readonly time: TimeControl;
   readonly testServer: TestServerContext;
-  readonly workload: Pick<DemoLoad, 'startLessonLoad' | 'setRate'>;
+  readonly workload: Pick<DemoWorkload, 'startLessonWorkload' | 'setRate'>;
   request(request: ClientRequest, via: number): Promise<ActionResult>;
-  change(change: ClusterChange): Promise<ActionResult>;
+  changeCluster(change: ClusterChange): Promise<ActionResult>;
   isConditionMet(condition: Condition): boolean;
   expect(condition: Condition): ActionResult;
   expire(keyOrLeaseId: string): Promise<ActionResult>;
@@ -129,8 +129,8 @@ interface ActionDefinition<K extends ActionKind> {
   readonly format: (action: Action<K>) => string;
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
   readonly perform: (action: Action<K>, executor: ActionContext) => Promise<ActionResult | void> | ActionResult | void;
-  /** Set if the action is not recorded as a change to the run, so that `undo` skips it. */
-  readonly isReadOnly?: true;
+  /** Set if the action is not recorded as a command of the run. `undo` ignores such actions. */
+  readonly skipsRecording?: true;
 }
 
 const NODE_LIFECYCLE_ACTION: ActionDefinition<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
@@ -199,11 +199,11 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   },
   change: {
     format: ({ change }) => formatChange(change),
-    perform: ({ change }, executor) => executor.change(change),
+    perform: ({ change }, executor) => executor.changeCluster(change),
   },
   workload: {
     format: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
-    perform: (action, { workload }) => applyLoad(action, workload),
+    perform: (action, { workload }) => applyWorkloadAction(action, workload),
   },
   time: {
     format: ({ action }) => TIME_COMMANDS[action],
@@ -211,7 +211,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
       time.control(action);
       return time.waitForStep();
     },
-    isReadOnly: true,
+    skipsRecording: true,
   },
   runFor: {
     format({ ms, until }) {
@@ -223,7 +223,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
       await executor.time.runFor(ms, () => until !== undefined && executor.isConditionMet(until));
       return until && executor.expect(until);
     },
-    isReadOnly: true,
+    skipsRecording: true,
   },
   expire: {
     format: ({ keyOrLeaseId }) => `expire ${keyOrLeaseId}`,
@@ -233,7 +233,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   expect: {
     format: ({ condition }) => `expect ${condition.text}`,
     perform: ({ condition }, executor) => executor.expect(condition),
-    isReadOnly: true,
+    skipsRecording: true,
   },
   message: {
     format: ({ action, selector }) => `${action} ${formatSelector(selector)}`.trim(),
@@ -260,33 +260,33 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   help: {
     format: () => 'help',
     perform: (_, { testServer }) => ({ text: testServer.listCommands() }),
-    isReadOnly: true,
+    skipsRecording: true,
   },
-  undo: { format: () => 'undo', perform: (_, executor) => executor.undo(), isReadOnly: true },
+  undo: { format: () => 'undo', perform: (_, executor) => executor.undo(), skipsRecording: true },
   tour: {
     format: () => 'tour',
     perform() {
-      throw new OxideError('bad_request', 'the tour needs the screen of the demo');
+      throw new OxideError('bad_request', 'the tour is available only in the interactive demo');
     },
-    isReadOnly: true,
+    skipsRecording: true,
   },
   share: {
     format: () => 'share',
     perform: async (_, { time }) => ({ text: await time.share() }),
-    isReadOnly: true,
+    skipsRecording: true,
   },
 };
 
-/** Starts, changes or stops the load. */
-export function applyLoad({ isOn, rate }: Action<'workload'>, workload: ActionContext['workload']): void {
+/** Starts or stops the workload, or changes its rate. */
+export function applyWorkloadAction({ isOn, rate }: Action<'workload'>, workload: ActionContext['workload']): void {
   if (!isOn) workload.setRate(0);
-  else if (rate === undefined) workload.startLessonLoad();
+  else if (rate === undefined) workload.startLessonWorkload();
   else workload.setRate(rate);
 }
 
-/** Returns whether `undo` skips this action, because it is not a change to the run. */
-export function isReadOnly({ kind }: Action): boolean {
-  return ACTIONS[kind].isReadOnly === true;
+/** Returns whether the action is left out of the run's recorded commands. `undo` ignores such actions. */
+export function skipsRecording({ kind }: Action): boolean {
+  return ACTIONS[kind].skipsRecording === true;
 }
 
 /** Formats an action as a command that can be typed. */
@@ -307,7 +307,7 @@ export function getTargetNode(action: Action): number | undefined {
  */
 export function resolveLeader(action: Action, leader: number): Action {
   const requireLeader = (): number => {
-    if (leader === 0) throw new OxideError('unavailable', 'no node leads now');
+    if (leader === 0) throw new OxideError('unavailable', 'there is currently no leader');
     return leader;
   };
   if ('node' in action && action.node === LEADER) return { ...action, node: requireLeader() };
@@ -347,7 +347,7 @@ function formatLinkAction({ from, to, faults }: Action<'link'>): string {
 }
 
 /** Formats groups as `n1 n2 | n3 n4 n5`. */
-function formatGroups(groups: Groups): string {
+function formatGroups(groups: PartitionGroups): string {
   return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
 }
 

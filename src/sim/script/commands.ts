@@ -30,12 +30,12 @@ export type ParsedCommand =
 /** All commands, in the order of the help. */
 export const COMMANDS: readonly CommandDefinition[] = [
   defineNodeCommand('crash', 'crash it; its disk survives'),
-  defineNodeCommand('restart', 'restart from its disk'),
-  defineNodeCommand('freeze', 'freeze (pause) it'),
+  defineNodeCommand('restart', 'restart a node from its disk'),
+  defineNodeCommand('freeze', 'freeze (pause) a node'),
   defineNodeCommand('thaw', 'resume a frozen node'),
-  defineNodeCommand('wipe', 'crash it and erase its disk'),
-  markSimulatedOnly(defineNodeCommand('timeout', 'fire its election timer now')),
-  defineNodeCommand('isolate', 'isolate it from all other nodes'),
+  defineNodeCommand('wipe', 'crash a node, erase its disk'),
+  markSimulatedOnly(defineNodeCommand('timeout', 'force an election timeout')),
+  defineNodeCommand('isolate', 'isolate a node from all others'),
   defineNodeCommand('rejoin', 'reconnect an isolated node'),
   defineHardwareCommand('disk n1 slow', 'make disk writes slow', { kind: 'disk', disk: 'slow' }),
   defineHardwareCommand('disk n1 full', 'fill the disk', { kind: 'disk', disk: 'full' }),
@@ -80,14 +80,14 @@ export const COMMANDS: readonly CommandDefinition[] = [
   },
   defineCommand('load on', 'start a load of 20 writes/s', { kind: 'workload', isOn: true }),
   defineCommand('load off', 'end the load', { kind: 'workload', isOn: false }),
-  { syntax: `load ${RATE_MAX}`, description: 'this many writes/s, or fewer', parse: parseLoad },
+  { syntax: `load ${RATE_MAX}`, description: 'set the load in writes/s', parse: parseLoad },
   defineCommand('add', 'add a voter', createChangeAction({ kind: 'add' })),
   defineCommand('add learner', 'add a learner', createChangeAction({ kind: 'addLearner' })),
   defineMemberCommand('promote', 'promote a learner to voter'),
-  defineMemberCommand('remove', 'remove it from the cluster'),
-  defineMemberCommand('replace', 'replace by a new node'),
-  defineMemberCommand('transfer', 'transfer leadership to it'),
-  defineMemberCommand('snapshot', 'snapshot and compact its log'),
+  defineMemberCommand('remove', 'remove a member'),
+  defineMemberCommand('replace', 'replace a member with a new one'),
+  defineMemberCommand('transfer', 'transfer leadership to a node'),
+  defineMemberCommand('snapshot', 'snapshot and compact the log'),
   defineTimeCommand('run', 'start time'),
   defineTimeCommand('stop', 'stop time'),
   markSimulatedOnly({
@@ -101,19 +101,19 @@ export const COMMANDS: readonly CommandDefinition[] = [
     parse: parseRunUntil,
   }),
   defineTimeCommand('event', 'step to the next event'),
-  defineTimeCommand('turn', 'step one turn of a node'),
+  defineTimeCommand('turn', 'run one event loop iteration'),
   defineTimeCommand('eventBack', 'back to the previous event'),
-  defineTimeCommand('turnBack', 'back by one turn'),
+  defineTimeCommand('turnBack', 'go back one iteration'),
   defineTimeCommand('slower', 'slower'),
   defineTimeCommand('faster', 'faster'),
   defineMessageCommand('drop', 'next', 'drop the next message'),
   defineMessageCommand('hold', 'votes from n1', 'hold back messages, now and later'),
   defineMessageCommand('release', '', 'release the held messages'),
-  defineMessageCommand('deliver', 'next', 'let it arrive at once'),
-  defineMessageCommand('duplicate', 'append n1>n2', 'let it arrive twice'),
+  defineMessageCommand('deliver', 'next', 'deliver a message at once'),
+  defineMessageCommand('duplicate', 'append n1>n2', 'deliver a message twice'),
   markSimulatedOnly(defineCommand('undo', 'undo your last action', { kind: 'undo' })),
   defineCommand('tour', 'open the tour', { kind: 'tour' }),
-  markSimulatedOnly(defineCommand('share', 'copy this run, to replay it', { kind: 'share' })),
+  markSimulatedOnly(defineCommand('share', 'export this run for replay', { kind: 'share' })),
   ...CONDITIONS.map(({ syntax, description }): CommandDefinition => ({
     syntax: `expect ${syntax}`,
     description: `check: ${description}`,
@@ -122,8 +122,8 @@ export const COMMANDS: readonly CommandDefinition[] = [
 ];
 
 /**
- * The commands that the test server lacks. They either need the demo's screen, or would desynchronize the server's clock from the
- * clocks of its clients.
+ * The commands that the test server does not offer. They either need the interactive demo, or would desynchronize the server's
+ * clock from the clocks of its clients.
  */
 const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
   ...Object.values(TIME_COMMANDS).filter((syntax) => syntax !== 'run' && syntax !== 'stop'),
@@ -137,10 +137,10 @@ export const TEST_SERVER_COMMANDS: readonly CommandDefinition[] = [
   defineCommand('help', 'list these commands', { kind: 'help' }),
   defineCommand('reset', 'delete all keys and leases, and undo every fault and command', { kind: 'reset' }),
   defineWatchCommand('disconnect', 'end all watches with Unavailable; clients resume them'),
-  defineWatchCommand('hold', 'hold back the events of all watches, also of new ones'),
+  defineWatchCommand('hold', 'hold back the events of all watches, including new watches'),
   defineWatchCommand('release', 'let held watches catch up, or fail if they are behind a compaction'),
   defineCommand('compact', 'compact the history up to the current revision', { kind: 'compact' }),
-  { syntax: 'compact 42', description: 'compact it up to this revision', parse: parseCompaction },
+  { syntax: 'compact 42', description: 'compact the history up to this revision', parse: parseCompaction },
   {
     syntax: 'lose response',
     description: 'apply the next write, and lose its response',
@@ -228,14 +228,15 @@ function suggestSyntax(name: string, args: string, variants: readonly string[]):
   if (variants.length <= 3) return `Type it like this: ${variants.join(', or ')}`;
   const nearestMatch = findNearestWord(`${name} ${args}`, variants);
   if (nearestMatch !== undefined) return `Type it like this: ${nearestMatch}`;
-  // Variants that are long or contain a number are left out here. They are suggested above, once the typed text resembles them.
+  // The last resort is a list of all short variants without numbers. Any other variant is suggested only if the typed text
+  // resembles it.
   const shortArguments = variants
     .map((syntax) => splitFirstWord(syntax)[1])
     .filter((exampleArguments) => !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX);
   return `Type "${name}" and one of these: ${shortArguments.join(', ')}`;
 }
 
-/** Returns the name of a command and its arguments. With a node instead of a link, `cut` means `isolate`. */
+/** Returns the name of a command and its arguments. `cut n1` is accepted as an alias of `isolate n1`. */
 function splitCommand(text: string): readonly [name: string, args: string] {
   const [word, args] = splitFirstWord(text.trim());
   return [word === 'cut' && parseNodeOrLeader(args) !== undefined ? 'isolate' : word, args];

@@ -3,7 +3,7 @@ import type { NodeView } from '../../cluster/view.ts';
 import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
 import type { Message, SafetyProperty } from '../time-travel/trace.ts';
-import type { ShownView } from '../time-travel/view.ts';
+import type { ClusterViewWithTime } from '../time-travel/view.ts';
 import type { HistoryStatus } from '../linearizability/client-history.ts';
 import { parseNodeId } from '../engine/selectors.ts';
 import { type TrackedWrite, listNodesWithWrite } from './write-outcome.ts';
@@ -33,13 +33,13 @@ export interface Condition {
 
 /** The state that conditions are checked against. */
 export interface ConditionContext {
-  readonly view: ShownView;
+  readonly view: ClusterViewWithTime;
   /** The status of the last request, or undefined before the first one. */
   readonly requestStatus?: RequestStatus | undefined;
   /** The last write, and its outcome according to the nodes' logs. */
   readonly lastWrite?: TrackedWrite | undefined;
   /** Provides the trace of the run and the safety violations in it. Only lessons record a trace. */
-  readonly tracer?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
+  readonly traceSource?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all responses so far for linearizability. */
   readonly getHistoryStatus: () => HistoryStatus;
 }
@@ -70,8 +70,8 @@ interface ConditionDefinition {
 }
 
 /**
- * Matches the example numbers in the syntax of a condition. Within one condition the example numbers must all differ, so that
- * each can be replaced in `description` by the number that the user typed.
+ * Matches the numbers in a condition. The numbers in `syntax` and `description` are placeholders for those that the user types.
+ * Within one definition they must all differ, so that each placeholder can be identified in `description`.
  */
 const NUMBER_PATTERN = /[1-9]\d{0,14}/g;
 
@@ -130,7 +130,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   },
   {
     syntax: 'lost',
-    description: 'the last write is in no log any more',
+    description: 'the last write is no longer in any log',
     check({ lastWrite }) {
       if (lastWrite?.outcome === undefined) return 'no write in any log';
       const { outcome } = lastWrite;
@@ -240,10 +240,10 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     'n1 has received InstallSnapshot',
     ({ rpc, kind, to }, id) => rpc === 'InstallSnapshot' && kind === 'request' && to === id,
   ),
-  defineResultCondition('ok', 'the last request was done'),
-  defineResultCondition('refused', 'the last request has failed, without any effect'),
-  defineResultCondition('unknown', 'the client does not know the outcome of its request'),
-  defineResultCondition('waiting', 'the last request has no answer yet'),
+  defineRequestStatusCondition('ok', 'the last request succeeded'),
+  defineRequestStatusCondition('refused', 'the last request has failed, without any effect'),
+  defineRequestStatusCondition('unknown', 'the client does not know the outcome of its request'),
+  defineRequestStatusCondition('waiting', 'the last request has no answer yet'),
 ];
 
 /** Defines a condition that holds whenever `findEvidence` returns a text. Otherwise `mismatchText` describes the actual state. */
@@ -267,13 +267,13 @@ function defineViolationCondition(
   description: string,
   property: SafetyProperty | undefined,
 ): ConditionDefinition {
-  const findEvidence: ConditionDefinition['findEvidence'] = ({ tracer, view }) => {
-    const violation = tracer?.violation(property);
-    const atMs = violation && tracer?.trace()[violation.frameIndex]?.atMs;
+  const findEvidence: ConditionDefinition['findEvidence'] = ({ traceSource, view }) => {
+    const violation = traceSource?.violation(property);
+    const atMs = violation && traceSource?.trace()[violation.frameIndex]?.atMs;
     return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
   };
   const check: Check = (context) => {
-    if ((context.tracer?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
+    if ((context.traceSource?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
     return findEvidence(context) === undefined ? 'no such violation' : undefined;
   };
   return { syntax, description, findEvidence, check };
@@ -318,15 +318,16 @@ function defineMessageCondition(
   description: string,
   matches: (message: Message, id: number) => boolean,
 ): ConditionDefinition {
-  const check: Check = ({ tracer, view }, id) =>
-    tracer?.trace().some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) ===
-    true
+  const check: Check = ({ traceSource, view }, id) =>
+    traceSource
+      ?.trace()
+      .some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
       ? undefined
       : 'no such message';
   return { syntax, description, check };
 }
 
-function findHighestTerm({ nodes }: ShownView): number {
+function findHighestTerm({ nodes }: ClusterViewWithTime): number {
   return Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0));
 }
 
@@ -346,15 +347,15 @@ function findSplitVote({ view }: ConditionContext): string | undefined {
 }
 
 /** Returns the term of an entry in a node's log. For a crashed node, it uses the log from before the crash. */
-function findTermAt({ nodes }: ShownView, id: number, index: number): number | undefined {
+function findTermAt({ nodes }: ClusterViewWithTime, id: number, index: number): number | undefined {
   const status = nodes.find((node) => node.id === id)?.status;
   if (status === undefined || index > status.raft.last.index) return undefined;
   return status.local.terms.findLast((start) => start.index <= index)?.term;
 }
 
 /** Describes the first log entry in the trace that was overwritten by another entry. */
-function findOverwritten({ tracer, view }: ConditionContext): string | undefined {
-  const trace = tracer?.trace() ?? [];
+function findOverwritten({ traceSource, view }: ConditionContext): string | undefined {
+  const trace = traceSource?.trace() ?? [];
   for (const [i, { atMs, servers }] of trace.entries()) {
     if (atMs > view.atMs) break;
     for (const [k, server] of servers.entries()) {
@@ -381,7 +382,7 @@ function findRivalCandidates({ view }: ConditionContext): string | undefined {
   return undefined;
 }
 
-function defineResultCondition(syntax: RequestStatus, description: string): ConditionDefinition {
+function defineRequestStatusCondition(syntax: RequestStatus, description: string): ConditionDefinition {
   return {
     syntax,
     description,
@@ -432,13 +433,13 @@ function createCondition(
 }
 
 /** Lists the nodes that believe they are the leader, including frozen ones. */
-function listLeaders({ nodes }: ShownView): readonly number[] {
+function listLeaders({ nodes }: ClusterViewWithTime): readonly number[] {
   return nodes
     .filter(({ state, status }) => ['running', 'frozen'].includes(state) && status?.raft.role === 'leader')
     .map(({ id }) => id);
 }
 
-function listCandidates({ nodes }: ShownView): readonly { readonly id: number; readonly term: number }[] {
+function listCandidates({ nodes }: ClusterViewWithTime): readonly { readonly id: number; readonly term: number }[] {
   return nodes.flatMap(({ id, state, status }) =>
     state === 'running' && status?.raft.role === 'candidate' ? [{ id, term: status.raft.term }] : [],
   );

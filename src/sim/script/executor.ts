@@ -2,8 +2,8 @@
 import { type Clock, SYSTEM_CLOCK } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { StoreClient } from '../../client/store-client.ts';
-import type { ShownCluster, TimeControl } from '../time-travel/api.ts';
-import type { ShownView } from '../time-travel/view.ts';
+import type { InteractiveCluster, TimeControl } from '../time-travel/api.ts';
+import type { ClusterViewWithTime } from '../time-travel/view.ts';
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
@@ -15,9 +15,9 @@ import {
   type ClusterChange,
   NEEDS_SIMULATION_MESSAGE,
   formatAction,
-  applyLoad,
+  applyWorkloadAction,
   resolveLeader,
-  isReadOnly,
+  skipsRecording,
   performAction,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
@@ -29,18 +29,24 @@ import { RevisionHistory } from './revision-history.ts';
 import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 import { createRequestListener } from '../time-travel/request-recorder.ts';
 import { type TrackedWrite, createTrackedWrite, updateTrackedWrite } from './write-outcome.ts';
-import { DemoLoad } from './workload.ts';
+import { DemoWorkload } from './workload.ts';
 
 /** How long a client waits for the response to a request. */
 export const REQUEST_TIMEOUT_MS = 5000;
-/** The timeout of a cluster change. Removing a half-added node afterwards may take a little longer. */
+/** The timeout of a cluster change. If adding a node times out, the node is removed again, which may take a little longer. */
 const CHANGE_TIMEOUT_MS = 15_000;
-/** In a slowed-down cluster, both timeouts are multiplied by this factor, so that a request outlasts an election or two. */
+/**
+ * If the links have an artificial delay for a presentation, both timeouts are multiplied by this factor, so that a request
+ * outlasts an election or two.
+ */
 const SLOW_TIMEOUT_FACTOR = 4;
 
 /** The summary of an executor's requests, which is shown in the header of the screen. */
 export interface HistorySummary {
-  /** The number of acknowledged puts by the workload and the user, up to the moment that the view shows. */
+  /**
+   * The number of acknowledged puts by the workload and the user. If the view shows the past, only the puts up to that moment
+   * count.
+   */
   readonly acknowledgedCount: number;
   /**
    * `unchecked` means that no violation was found, but that some response cannot be checked, for example because another program
@@ -59,15 +65,18 @@ interface LastRequest {
 
 /** Executes actions on one cluster. The caller is responsible for stopping the cluster. */
 export class Executor implements ActionContext {
-  readonly cluster: ShownCluster;
+  readonly cluster: InteractiveCluster;
   readonly clock: Clock;
-  readonly workload: DemoLoad;
+  readonly workload: DemoWorkload;
   /** The requests of this executor, and those of other programs if the cluster reports them. */
   readonly history: History;
-  /** The same object as {@link history} if the cluster reports all requests, as a simulated one does. */
+  /**
+   * The same object as {@link history} if the cluster reports all requests, as a simulated cluster does. Otherwise it is
+   * undefined.
+   */
   readonly #fullHistory: ClientHistory | undefined;
   readonly #acknowledgedPuts: RewindableCounter = new RewindableCounter();
-  readonly #loadClient: LogClient;
+  readonly #workloadClient: LogClient;
   /** The clients, keyed by their target node (0 for the leader) and their `atMostOnce` option. */
   readonly #clients: Map<string, LogClient> = new Map();
   readonly #unsubscribeCallbacks: readonly ((() => void) | undefined)[];
@@ -75,26 +84,26 @@ export class Executor implements ActionContext {
    * Whether the run had commands before this executor was created, as in a replay. The responses to those commands were not
    * recorded.
    */
-  readonly #hasJoinedLate: boolean;
+  readonly #hasMissedResponses: boolean;
   readonly #testServer: TestServerContext | undefined;
   #lastRequest: LastRequest | undefined;
   #requestCount = 0;
   #responseCount = 0;
 
-  constructor(cluster: ShownCluster, testServer?: TestServerContext) {
+  constructor(cluster: InteractiveCluster, testServer?: TestServerContext) {
     this.#testServer = testServer;
     this.cluster = cluster;
     this.clock = cluster.time ?? SYSTEM_CLOCK;
-    this.#hasJoinedLate = (cluster.time?.commands().length ?? 0) > 0;
-    this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
+    this.#hasMissedResponses = (cluster.time?.commands().length ?? 0) > 0;
+    this.#workloadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     this.#fullHistory = cluster.onClientRequest && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#unsubscribeCallbacks = [
       this.#fullHistory && cluster.onClientRequest?.(createRequestListener(this.#fullHistory)),
       cluster.onView((view) => this.#trackLastWrite(view)),
     ];
-    this.workload = new DemoLoad({
-      getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#loadClient),
+    this.workload = new DemoWorkload({
+      getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#workloadClient),
       clock: this.clock,
       history: this.history,
       onAcknowledged: () => this.#acknowledgedPuts.add(this.clock.nowMs()),
@@ -109,7 +118,7 @@ export class Executor implements ActionContext {
     if (violation !== undefined) return { acknowledgedCount, verdict: 'violated' };
     return {
       acknowledgedCount,
-      verdict: uncheckableKeys.length > 0 || this.#hasJoinedLate ? 'unchecked' : 'linearizable',
+      verdict: uncheckableKeys.length > 0 || this.#hasMissedResponses ? 'unchecked' : 'linearizable',
     };
   }
 
@@ -141,10 +150,10 @@ export class Executor implements ActionContext {
    */
   async begin(requestedAction: Action): Promise<{ readonly result: Promise<ActionResult> }> {
     const action = resolveLeader(requestedAction, this.cluster.view().leader);
-    const replay = isReadOnly(action) ? undefined : this.cluster.time?.beginCommand(formatAction(action));
+    const replay = skipsRecording(action) ? undefined : this.cluster.time?.beginCommand(formatAction(action));
     if (replay !== undefined) {
       await replay;
-      this.syncWithClock();
+      this.rewindToClockTime();
     }
     return { result: performAction(action, this) };
   }
@@ -153,7 +162,7 @@ export class Executor implements ActionContext {
   async close(): Promise<void> {
     this.workload.stop();
     for (const stop of this.#unsubscribeCallbacks) stop?.();
-    const clients = [this.#loadClient, ...this.#clients.values()];
+    const clients = [this.#workloadClient, ...this.#clients.values()];
     this.#clients.clear();
     await Promise.all(clients.map((client) => client.close()));
   }
@@ -165,13 +174,18 @@ export class Executor implements ActionContext {
     return time;
   }
 
-  /** Only the test server accepts the commands that read this property, so the context is always set when it is needed. */
+  /**
+   * Only the test server parses the commands that read this property, so it is never read on an executor without a test server.
+   */
   get testServer(): TestServerContext {
     return defined(this.#testServer, 'test server');
   }
 
-  /** Rewinds the workload and the history to the current time. Call this after the run has jumped to another moment. */
-  syncWithClock(): void {
+  /**
+   * Rewinds the workload and the history to the time that the cluster's clock now shows. Call this after the run has jumped to
+   * another moment.
+   */
+  rewindToClockTime(): void {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
     this.#acknowledgedPuts.rewind(atMs);
@@ -180,13 +194,13 @@ export class Executor implements ActionContext {
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
     const parsedCommand = parseCommand(command?.text ?? 'load off');
     if (parsedCommand.kind === 'ok' && parsedCommand.action.kind === 'workload')
-      applyLoad(parsedCommand.action, this.workload);
+      applyWorkloadAction(parsedCommand.action, this.workload);
   }
 
   /** Rewinds the run to just before the last command. */
   async undo(): Promise<ActionResult> {
     const undoneCommand = await this.time.undo();
-    this.syncWithClock();
+    this.rewindToClockTime();
     return { text: `Undone: ${undoneCommand}` };
   }
 
@@ -203,7 +217,7 @@ export class Executor implements ActionContext {
     return { text: '' };
   }
 
-  async change(change: ClusterChange): Promise<ActionResult> {
+  async changeCluster(change: ClusterChange): Promise<ActionResult> {
     return { text: await applyClusterChange(change, this.cluster) };
   }
 
@@ -257,13 +271,13 @@ export class Executor implements ActionContext {
       view,
       requestStatus: this.#lastRequest?.status,
       lastWrite: this.#lastRequest?.write,
-      tracer: this.cluster.time,
+      traceSource: this.cluster.time,
       getHistoryStatus: () => this.history.status,
     };
   }
 
   /** Updates the state of the last write from a new view. Views of the past are ignored. */
-  #trackLastWrite(view: ShownView): void {
+  #trackLastWrite(view: ClusterViewWithTime): void {
     if (view.time?.isPast === true) return;
     const lastRequest = this.#lastRequest;
     if (lastRequest?.write !== undefined) lastRequest.write = updateTrackedWrite(lastRequest.write, view);
@@ -292,11 +306,11 @@ export class Executor implements ActionContext {
   }
 }
 
-function isTraced({ time }: ShownCluster): boolean {
+function isTraced({ time }: InteractiveCluster): boolean {
   return (time?.trace().length ?? 0) > 0;
 }
 
-function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: ShownCluster): number {
+function scaleTimeout(timeoutMs: number, { baseDelayMs = 0 }: InteractiveCluster): number {
   return baseDelayMs > 0 ? SLOW_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
 }
 
@@ -331,7 +345,7 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
         () => client.cas(key, expected, value),
         (swapped) => ({ ...request, swapped }),
       );
-      return isSwapped ? 'swapped' : `unchanged: it does not hold ${expected}`;
+      return isSwapped ? 'swapped' : `unchanged: the value is not ${expected}`;
     }
     case 'get': {
       const { value } = await record(
@@ -345,7 +359,7 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
   }
 }
 
-async function applyClusterChange(change: ClusterChange, cluster: ShownCluster): Promise<string> {
+async function applyClusterChange(change: ClusterChange, cluster: InteractiveCluster): Promise<string> {
   const options = { timeoutMs: scaleTimeout(CHANGE_TIMEOUT_MS, cluster) };
   switch (change.kind) {
     case 'add':

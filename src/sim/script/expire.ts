@@ -29,8 +29,9 @@ export async function expireLease(keyOrLeaseId: string, client: StoreClient): Pr
 }
 
 /**
- * Returns the lease ids that a text may denote. A text is hexadecimal if it has `0x`, a letter, or a leading zero (as etcdctl
- * prints ids). A long text of decimal digits may be either, and then the decimal id comes first.
+ * Returns the lease ids that a text may denote, in the order in which to try them. The text is hexadecimal if it has `0x`, a
+ * letter, or a leading zero (as etcdctl prints ids). Otherwise it is decimal. A long run of decimal digits may also be
+ * hexadecimal, so both ids are returned.
  */
 function parseLeaseIds(text: string): readonly bigint[] {
   const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(text) ?? [];

@@ -9,7 +9,10 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
-const INJECTED_FAILURE_REPLY = createErrorReply('unavailable', 'the test has failed this request, which had no effect');
+const INJECTED_FAILURE_REPLY = createErrorReply(
+  'unavailable',
+  'the test injected a failure, and the request had no effect',
+);
 const RESPONSE_LOST_REPLY = createErrorReply(
   'unknown',
   'The test has dropped the response: the write may or may not have happened',
@@ -48,11 +51,13 @@ export class RequestFaults {
       this.#delayedRequests.size,
     );
     if (affectedCount + fault.count > REQUESTS_MAX)
-      throwBadRequest(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
+      throwBadRequest(
+        `Pending faults can affect at most ${REQUESTS_MAX} requests: use a smaller count, or send "reset"`,
+      );
     this.#pendingFaults.set({ ...fault }, fault.count);
   }
 
-  /** Removes all faults. Delayed requests fail, so that they cannot write into the next test. */
+  /** Removes all faults. Delayed requests fail, so that they cannot take effect during the next test. */
   clear(): void {
     this.#pendingFaults.clear();
     this.noSpaceAlarms.clear();

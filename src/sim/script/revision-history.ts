@@ -32,7 +32,7 @@ interface RevisionEvidence {
 }
 
 interface KeyState {
-  /** No later read may find a value that is older than this revision. */
+  /** A later read must not return a value that is older than the revision of this response. */
   lowerBound: RevisionEvidence | undefined;
   /** The value of the key at the revision `lowerBound`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
@@ -51,7 +51,7 @@ interface StateAtSend extends Readonly<KeyState> {
   readonly highestRevision: RevisionEvidence | undefined;
 }
 
-/** A history of only some of a cluster's clients, which is checked by comparing revisions. */
+/** A history that contains the requests of only some of a cluster's clients. It detects violations by comparing revisions. */
 export class RevisionHistory implements History {
   readonly #clock: Clock;
   readonly #historyClock = new HistoryClock();
@@ -108,7 +108,7 @@ export class RevisionHistory implements History {
     return response;
   }
 
-  #check(response: ObservedStep, line: ExplanationLine, stateAtSend: StateAtSend, state: KeyState): void {
+  #check(response: ObservedStep, explanationLine: ExplanationLine, stateAtSend: StateAtSend, state: KeyState): void {
     const { revision = 0, modRevision = 0 } = response;
     const { highestRevision } = stateAtSend;
     switch (response.kind) {
@@ -116,19 +116,24 @@ export class RevisionHistory implements History {
         if (highestRevision !== undefined && revision <= highestRevision.revision)
           this.#reportViolation(
             highestRevision,
-            line,
+            explanationLine,
             'The store gave #2 a revision that it had used before, so it lost a write',
           );
-        this.#addPut({ revision, line });
+        this.#addPut({ revision, line: explanationLine });
         state.isUncheckable = false;
-        updateKeyState(state, { revision, line }, response.value);
+        updateKeyState(state, { revision, line: explanationLine }, response.value);
         break;
       case 'get':
         if (highestRevision !== undefined && revision < highestRevision.revision)
-          this.#reportViolation(highestRevision, line, '#2 was read from an older state of the store than #1 had seen');
-        this.#checkValue(response, line, stateAtSend, state);
-        if (response.value !== undefined) updateKeyState(state, { revision: modRevision, line }, response.value);
-        else updateKeyState(state, { revision: revision + 1, line }, undefined);
+          this.#reportViolation(
+            highestRevision,
+            explanationLine,
+            '#2 was read from an older state of the store than #1 had seen',
+          );
+        this.#checkValue(response, explanationLine, stateAtSend, state);
+        if (response.value !== undefined)
+          updateKeyState(state, { revision: modRevision, line: explanationLine }, response.value);
+        else updateKeyState(state, { revision: revision + 1, line: explanationLine }, undefined);
         break;
       case 'delete':
       case 'cas': {
@@ -139,7 +144,7 @@ export class RevisionHistory implements History {
         if (isValueKnown(stateAtSend, state, 1) && !isAsExpected) state.isUncheckable = true;
         // Whatever the key holds from now on was written after this request was sent.
         if (response.kind === 'delete' || response.swapped === true) {
-          updateKeyState(state, { revision: (highestRevision?.revision ?? 0) + 1, line }, undefined);
+          updateKeyState(state, { revision: (highestRevision?.revision ?? 0) + 1, line: explanationLine }, undefined);
           state.value = undefined;
         }
         break;
@@ -147,7 +152,7 @@ export class RevisionHistory implements History {
       default:
         unreachable(response);
     }
-    if (revision > (this.#highestRevision?.revision ?? 0)) this.#highestRevision = { revision, line };
+    if (revision > (this.#highestRevision?.revision ?? 0)) this.#highestRevision = { revision, line: explanationLine };
   }
 
   #checkValue(
@@ -167,13 +172,13 @@ export class RevisionHistory implements History {
         !isSameText(stateAtSend.value, value)
       )
         this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
-    } else if (stateAtSend.value !== undefined && this.#areAllPuts(lowerBound.revision, revision))
+    } else if (stateAtSend.value !== undefined && this.#areAllRevisionsKnownPuts(lowerBound.revision, revision))
       this.#reportViolation(lowerBound, line, 'Nothing deleted the key between #1 and #2, so the store lost a write');
     else if (isValueKnown(stateAtSend, state, 0)) state.isUncheckable = true;
   }
 
   /** Whether every revision after `afterRevision`, up to `lastRevision`, was created by one of the recorded puts. */
-  #areAllPuts(afterRevision: number, lastRevision: number): boolean {
+  #areAllRevisionsKnownPuts(afterRevision: number, lastRevision: number): boolean {
     for (let revision = afterRevision + 1; revision <= lastRevision; revision++)
       if (!this.#puts.has(revision)) return false;
     return true;
@@ -216,10 +221,13 @@ function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: stri
  * Whether a request must find the value that the key had when the request was sent, assuming that no other program wrote the key.
  * That is the case if the value was known, and no other deletion or compare-and-set overlapped with the request.
  *
- * @param ownCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
+ * @param ownUnversionedCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
  */
-function isValueKnown(stateAtSend: StateAtSend, state: KeyState, ownCount: number): boolean {
-  return stateAtSend.value !== undefined && state.unversionedSentCount === stateAtSend.unversionedEndedCount + ownCount;
+function isValueKnown(stateAtSend: StateAtSend, state: KeyState, ownUnversionedCount: number): boolean {
+  return (
+    stateAtSend.value !== undefined &&
+    state.unversionedSentCount === stateAtSend.unversionedEndedCount + ownUnversionedCount
+  );
 }
 
 /** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */

@@ -2,7 +2,7 @@
  * Scripts for a cluster in virtual time. Each line has one command, as it would be typed at the prompt. `#` begins a comment.
  * Indented lines are the events of an earlier run and are ignored, so the output of a script is also a valid script.
  */
-import type { ShownCluster } from '../time-travel/api.ts';
+import type { InteractiveCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
@@ -54,7 +54,7 @@ export function parseScript(source: string, commands?: readonly CommandDefinitio
  */
 export async function runScript(
   script: readonly ScriptLine[],
-  cluster: ShownCluster,
+  cluster: InteractiveCluster,
   report: (item: ScriptLine | ClusterEvent) => void,
 ): Promise<void> {
   const executor = new Executor(cluster);
@@ -89,7 +89,10 @@ async function performLine(
   }
 }
 
-/** Resolves when the next line can run, without waiting for actions that take virtual time. Rejects if the script has to stop. */
+/**
+ * Resolves when the next script line may run. Most actions only need to have started, because they complete as later lines
+ * advance the clock. Rejects if the script has to stop.
+ */
 export async function waitForNextLine(action: Action, result: Promise<unknown>): Promise<void> {
   // The next line depends on the result of these actions.
   const mustComplete = action.kind === 'runFor' || action.kind === 'expect' || action.kind === 'undo';

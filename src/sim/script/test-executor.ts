@@ -1,4 +1,4 @@
-/** Executes the commands of the test server, and undoes all of them in `reset`. */
+/** Executes the commands of the test server. `reset` undoes their effects. */
 import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/shared-methods.ts';
@@ -107,7 +107,7 @@ export class TestExecutor implements TestServerContext {
   }
 
   perform(action: Action): Promise<ActionResult> {
-    this.#highestRevision = Math.max(this.#highestRevision, this.#findHighest('revision'));
+    this.#highestRevision = Math.max(this.#highestRevision, this.#findHighestAcrossNodes('revision'));
     return this.#executor.perform(action);
   }
 
@@ -117,7 +117,7 @@ export class TestExecutor implements TestServerContext {
   }
 
   injectWatchFault(fault: WatchFault): void {
-    this.#watchFaults.inject(fault, this.#findHighest('compactedRevision'));
+    this.#watchFaults.inject(fault, this.#findHighestAcrossNodes('compactedRevision'));
   }
 
   compact(revision: number | undefined): Promise<number> {
@@ -139,7 +139,7 @@ export class TestExecutor implements TestServerContext {
     }
   }
 
-  #findHighest(field: 'revision' | 'compactedRevision'): number {
+  #findHighestAcrossNodes(field: 'revision' | 'compactedRevision'): number {
     return Math.max(...this.#cluster.view().nodes.map(({ status }) => status?.[field] ?? 0));
   }
 
@@ -188,16 +188,18 @@ export class TestExecutor implements TestServerContext {
   }
 
   /**
-   * Restarts the initial nodes on empty disks. Clients remember revisions, and a watch that resumed at a revision that the new
-   * cluster has not reached would silently miss changes. The new cluster's revision is therefore raised beyond that of the old
-   * cluster, and the history is compacted, so that all open watches fail with the compaction error.
+   * Restarts the initial nodes on empty disks.
+   *
+   * Clients remember revisions. If a watch resumed at a revision that the new cluster has not reached yet, it would silently miss
+   * changes. So the new cluster's revision is raised beyond that of the old cluster, and the history is compacted. All open
+   * watches then fail with the compaction error.
    */
   async #rebuildCluster(): Promise<void> {
     const { nodes, seed } = this.#initialState;
-    const lastRevision = Math.max(this.#highestRevision, this.#findHighest('revision'));
+    const lastRevision = Math.max(this.#highestRevision, this.#findHighestAcrossNodes('revision'));
     this.#rebuildCount += 1;
     this.injectWatchFault('hold');
-    // With the same seed, new sessions would get the ids that clients still use.
+    // The seed must change, or new sessions would get ids that clients still use.
     await this.#cluster.time.restart({ nodes, seed: seed + this.#rebuildCount, timeoutOrder: [] });
     for (;;) {
       const { revision } = await this.#client.query(NEWEST_REVISION_QUERY);

@@ -1,5 +1,5 @@
 /**
- * A store for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts (commands.ts)
+ * A server for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts (commands.ts)
  * control its time and inject faults.
  */
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -11,7 +11,7 @@ import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';
 import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { TestExecutor } from './test-executor.ts';
 
-export interface TestStoreOptions {
+export interface TestServerOptions {
   readonly nodes: number;
   /** The same seed and the same requests give the same run. */
   readonly seed: number;
@@ -30,10 +30,10 @@ export interface TestStoreOptions {
 /** How long `stop` waits for the responses to the last requests. */
 const LINGER_MS = 100;
 
-/** A running test store, which keeps its ports open until {@link stop} is called. */
-export class TestStore {
+/** A running test server, which keeps its ports open until {@link stop} is called. */
+export class TestServer {
   readonly cluster: VirtualCluster;
-  /** The `host:port` of each address in {@link TestStoreOptions.listen}. */
+  /** The `host:port` of each address in {@link TestServerOptions.listen}. */
   readonly addresses: string[] = [];
   readonly #servers: NodeServer[] = [];
   readonly #executor: TestExecutor;
@@ -45,7 +45,7 @@ export class TestStore {
    *
    * @throws ListenError if a port is in use, in which case nothing is left running
    */
-  static async start(options: TestStoreOptions): Promise<TestStore> {
+  static async start(options: TestServerOptions): Promise<TestServer> {
     const { nodes, seed } = options;
     const cluster = await VirtualCluster.start({
       nodes,
@@ -54,24 +54,24 @@ export class TestStore {
       autoAdvances: true,
       isInstant: true,
     });
-    const store = new TestStore(cluster, options);
+    const testServer = new TestServer(cluster, options);
     try {
-      await store.run('run until leader');
+      await testServer.run('run until leader');
       if (options.isStopped !== true) cluster.time.control('run');
-      await store.#listen(options);
+      await testServer.#listen(options);
     } catch (error) {
-      await store.stop();
+      await testServer.stop();
       throw error;
     }
-    return store;
+    return testServer;
   }
 
-  private constructor(cluster: VirtualCluster, options: TestStoreOptions) {
+  private constructor(cluster: VirtualCluster, options: TestServerOptions) {
     this.cluster = cluster;
     this.#executor = new TestExecutor(cluster, { ...options, isStopped: options.isStopped === true });
   }
 
-  /** Executes a script if all its lines are valid. Never rejects. */
+  /** Executes a script. If any line cannot be parsed, no line is executed. Never rejects. */
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {
@@ -96,7 +96,7 @@ export class TestStore {
     advertisedUrls = [],
     name: firstMemberName,
     progressMs: progressIntervalMs,
-  }: TestStoreOptions): Promise<void> {
+  }: TestServerOptions): Promise<void> {
     const proxy = this.cluster.createProxy();
     const service = this.#executor.wrap({
       get summary() {

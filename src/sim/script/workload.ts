@@ -1,4 +1,4 @@
-/** A background load of small writes, with a few reads that would reveal a lost write. */
+/** A background workload of small writes, with a few reads that would reveal a lost write. */
 import type { Clock } from '../../client/clock.ts';
 import type { LogClient } from '../../client/api.ts';
 import { at } from '../../lib/assert.ts';
@@ -6,21 +6,21 @@ import { OxideError } from '../../lib/errors.ts';
 import type { History } from '../linearizability/client-history.ts';
 import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 
-/** The highest rate of the load, in writes per second. */
+/** The highest rate of the workload, in writes per second. */
 export const RATE_MAX = 500;
 /** The shortest interval between two ticks. At higher rates, each tick sends several writes. */
 const INTERVAL_MS_MIN = 50;
 /** While this many writes are pending, further writes are skipped. */
 const IN_FLIGHT_MAX = 32;
-/** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
+/** The prefix keeps these keys apart from those of other programs, and from those already in an existing data directory. */
 const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
 /** The workload of the lessons. Its keys are short so that they fit into the diagrams. */
-const LESSON_LOAD = { rate: 20, keys: ['x', 'y', 'z'] };
-/** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
+const LESSON_WORKLOAD = { rate: 20, keys: ['x', 'y', 'z'] };
+/** The number of writes for each read. It is coprime to the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
 
 /** A workload that can be started and stopped any number of times. */
-export class DemoLoad {
+export class DemoWorkload {
   readonly #getClient: () => LogClient;
   readonly #clock: Clock;
   readonly #history: History;
@@ -48,13 +48,13 @@ export class DemoLoad {
     this.#onAcknowledged = options.onAcknowledged;
   }
 
-  /** The number of writes per second that the load tries to send, or 0 while it is off. */
+  /** The number of writes per second that the workload tries to send, or 0 while it is off. */
   get rate(): number {
     return this.#rate;
   }
 
   /**
-   * Sets the writes per second; 0 switches the load off. In a simulated run, use the command `load N` instead, because only
+   * Sets the writes per second; 0 stops the workload. In a simulated run, use the command `load N` instead, because only
    * commands are recorded and rewinding restores the rate of the last `load` command.
    *
    * @throws OxideError `bad_request` unless the rate is a whole number from 0 to {@link RATE_MAX}
@@ -66,8 +66,8 @@ export class DemoLoad {
   }
 
   /** Starts the workload that the lessons use: 20 writes a second to the keys x, y and z. */
-  startLessonLoad(): void {
-    this.#configure(LESSON_LOAD.rate, LESSON_LOAD.keys);
+  startLessonWorkload(): void {
+    this.#configure(LESSON_WORKLOAD.rate, LESSON_WORKLOAD.keys);
   }
 
   stop(): void {
@@ -86,8 +86,7 @@ export class DemoLoad {
     const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
-    // The last argument (`keepsProcessAlive`) is false so that this timer does not advance a stopped clock. No caller waits for the
-    // load.
+    // `keepsAlive` is false because no caller waits for the workload, so its timer must not advance a stopped clock.
     this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 

@@ -4,11 +4,13 @@
  * two views are missed.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
-import type { ShownView } from '../time-travel/view.ts';
+import type { ClusterViewWithTime } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
 
-/** A `logged` write is in some node's log but is not committed. A `dropped` write is in no log, and can never be committed. */
+/**
+ * A `logged` write is in some node's log but is not committed. A `dropped` write is not in any log, and can never be committed.
+ */
 type WriteOutcome = 'logged' | 'committed' | 'dropped';
 
 /** Index and term identify an entry (Log Matching, Raft §5.3). */
@@ -25,13 +27,16 @@ export interface TrackedWrite {
 }
 
 /** Creates the tracking state for a write that is about to be sent. */
-export function createTrackedWrite(request: ClientRequest, { nodes }: Pick<ShownView, 'nodes'>): TrackedWrite {
+export function createTrackedWrite(
+  request: ClientRequest,
+  { nodes }: Pick<ClusterViewWithTime, 'nodes'>,
+): TrackedWrite {
   const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
   return { request, lastIndexes, entries: [], outcome: undefined };
 }
 
 /** Updates a tracked write from a new view. The outcomes `committed` and `dropped` are final. */
-export function updateTrackedWrite(write: TrackedWrite, { nodes }: Pick<ShownView, 'nodes'>): TrackedWrite {
+export function updateTrackedWrite(write: TrackedWrite, { nodes }: Pick<ClusterViewWithTime, 'nodes'>): TrackedWrite {
   if (write.outcome === 'committed' || write.outcome === 'dropped') return write;
   const entries = [...write.entries];
   for (const { id, status } of nodes) {

@@ -1,11 +1,11 @@
-/** The interface through which screens, lessons and scripts use a cluster and control its time. */
+/** The interface through which user interfaces, lessons and scripts use a cluster and control its time. */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';
-import type { ShownView } from './view.ts';
+import type { ClusterViewWithTime } from './view.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 
@@ -44,7 +44,7 @@ export type VirtualAction =
 
 /**
  * The controls of virtual time. `turn` advances to the next turn (one iteration of a node's event loop) that changes something,
- * and `event` advances to the next important event. `turnBack` and `eventBack` go back by the same amounts, and show the past.
+ * and `event` advances to the next important event. `turnBack` and `eventBack` show the previous such turn or event.
  */
 export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
@@ -72,7 +72,7 @@ export interface RunSetup {
   readonly timeoutOrder: readonly number[];
   /** The extensions that are switched on. Without any, the nodes follow the Raft paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
-  /** The name of the mutant that the nodes run. Default: none. */
+  /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
   readonly broken?: string;
   /** If set, a leader sends one entry per message, so that users can deliver entries one by one. */
   readonly singleEntries?: true;
@@ -97,7 +97,8 @@ export interface TimeControl extends Clock {
   /** Resolves when the step that `control()` started is complete or interrupted. */
   waitForStep(): Promise<void>;
   /**
-   * Runs for `ms` at full speed, or until `isDone` returns true. Requests of other programs wait until the end, as if those programs had stalled.
+   * Advances virtual time by `ms` as fast as possible, and stops early once `isDone` returns true. Requests from external clients
+   * are held back until then.
    *
    * @returns whether `isDone` holds
    */
@@ -120,9 +121,9 @@ export interface TimeControl extends Clock {
    */
   share(): Promise<string>;
   /**
-   * Returns the frames of this run up to the present, even while the view shows the past. The same array is returned until a
-   * frame is added. The array is empty unless the run was set up with `isTraced`. A long run drops its oldest frames, except
-   * those that lead up to a violation.
+   * Returns the frames (the recorded states of the cluster) up to the present, even while the view shows the past. The same array
+   * is returned until a frame is added. The array is empty unless the run was set up with `isTraced`. A long run drops its oldest
+   * frames, except those that lead up to a violation.
    */
   trace(): Trace;
   /**
@@ -141,21 +142,21 @@ export interface TimeControl extends Clock {
 export type ClientRequestListener = (request: Request) => (response: Reply | 'lost') => void;
 
 /** The part of a cluster that the user interfaces use. `time` is set only for a cluster in virtual time. */
-export interface ShownCluster extends Omit<
+export interface InteractiveCluster extends Omit<
   ClusterHandle,
   'client' | 'dataDir' | 'leader' | 'view' | 'onView' | typeof Symbol.asyncDispose
 > {
   /** See `ClusterHandle`. */
   client(options?: ClientOptions): LogClient;
-  view(): ShownView;
-  onView(listener: (view: ShownView) => void): () => void;
+  view(): ClusterViewWithTime;
+  onView(listener: (view: ClusterViewWithTime) => void): () => void;
   /**
    * Reads the state machine of one node directly, even if the node is unreachable. The read does not affect a simulated run.
    * Resolves with undefined if the node is not running or lacks the revision, and rejects if the node fails during the call.
    */
   readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined>;
   readonly time?: TimeControl;
-  /** The delay of a healthy link, if the cluster was slowed down for an audience. */
+  /** The artificial delay of every healthy link, if the cluster was slowed down for a presentation. */
   readonly baseDelayMs?: number;
   /**
    * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in virtual time

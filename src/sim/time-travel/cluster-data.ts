@@ -12,7 +12,7 @@ export interface DataOptions {
 
 export interface ClusterData {
   readonly identity: ClusterMetadata;
-  /** The number of this run among all runs on this data, counted from 1. */
+  /** How many times a cluster has been started on this data, including the current run. */
   readonly runNumber: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
   getDiskMirror(id: number): DiskMirror | undefined;
@@ -22,9 +22,9 @@ export interface ClusterData {
   removeNode(id: number, keepData: boolean): void;
   /** Restores the data as it was at the beginning of the run. No node may be running. */
   restore(): void;
-  /** Keeps only these nodes, and locks their directories. */
+  /** Drops all other nodes from the cluster's list of nodes, and locks the directories of the given ones. */
   keepOnlyNodes(ids: readonly number[]): Promise<void>;
-  /** Releases the data. No node may write afterwards. */
+  /** Releases the locks on the data. No node may write afterwards. */
   close(): void;
 }
 

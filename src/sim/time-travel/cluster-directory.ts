@@ -5,7 +5,7 @@ import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
 import { ClusterMetadata } from '../../cluster/identity.ts';
-import { DiskDirectory } from './disk-directory.ts';
+import { DirectoryMirror } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { removeAbandonedDirectories } from '../../cluster/abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
@@ -58,8 +58,8 @@ export class ClusterDirectory implements ClusterData {
     }
   }
 
-  getDiskMirror(id: number): DiskDirectory {
-    return new DiskDirectory(this.identity.getNodeDirectory(id));
+  getDiskMirror(id: number): DirectoryMirror {
+    return new DirectoryMirror(this.identity.getNodeDirectory(id));
   }
 
   async lockNode(id: number): Promise<void> {

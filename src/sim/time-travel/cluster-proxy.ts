@@ -77,7 +77,7 @@ interface OpenWatch {
   /** The listener has received all changes up to this position. It is undefined until the watch has begun. */
   position: HistoryPosition | undefined;
   /** Whether the listener is ready for the next event. After a batch of changes it is not ready until it calls `requestMore`. */
-  isReady: boolean;
+  isListenerReady: boolean;
 }
 
 export class ClusterProxy implements NodeService {
@@ -85,7 +85,7 @@ export class ClusterProxy implements NodeService {
   // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random ids
   // instead, so that they cannot confuse two stores that have the same seed.
   readonly #clusterId: string = crypto.randomUUID();
-  readonly #sessionShift: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
+  readonly #sessionIdOffset: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
    * The proxy adds this session to writes that have no session, so that they can be retried at the next leader and still take
    * effect only once.
@@ -97,15 +97,15 @@ export class ClusterProxy implements NodeService {
   #stopTimer: (() => void) | undefined;
   /** The summary of the node that was selected last. */
   #lastSummary: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
-  /** The highest revision so far. A new leader may briefly be behind it. */
+  /** The highest revision that any selected node has reported. A new leader may briefly report a lower one. */
   #highestRevision = 0;
   /** The current leader, or 0 if there is none. */
   #leader = 0;
-  #graceUntilMs = 0;
+  #gracePeriodEndMs = 0;
 
   constructor(options: ProxyOptions) {
     this.#options = options;
-    this.followLeader();
+    this.rerouteToLeader();
   }
 
   get summary(): NodeSummary {
@@ -119,11 +119,11 @@ export class ClusterProxy implements NodeService {
   }
 
   #accept(clientRequest: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {
-    const request = this.#unmaskSession(clientRequest);
+    const request = this.#restoreRealSessionId(clientRequest);
     const recordReply = this.#options.onClientRequest(request);
     const recordAndReply = (reply: Reply): void => {
       recordReply(reply);
-      onReply(this.#maskIds(reply));
+      onReply(this.#toClientIds(reply));
     };
     if (request.kind === 'write' && canAddSession(request.command))
       this.#session.submit(request, options, recordAndReply);
@@ -133,7 +133,7 @@ export class ClusterProxy implements NodeService {
   /** Opens a watch. Unlike a watch on a single node, it stays open while there is no leader, as in etcd. */
   watch(request: WatchRequest, _options: SubmitOptions, onEvent: (event: WatchEvent) => void): Watch {
     const nodeWatch = ENDED_WATCH;
-    const watch: OpenWatch = { request, onEvent, node: 0, nodeWatch, position: undefined, isReady: true };
+    const watch: OpenWatch = { request, onEvent, node: 0, nodeWatch, position: undefined, isListenerReady: true };
     this.#watches.add(watch);
     this.#attach(watch, this.#selectNode());
     return {
@@ -141,8 +141,8 @@ export class ClusterProxy implements NodeService {
         return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.nodeWatch.revision;
       },
       requestMore: (from) => {
-        if (watch.isReady || !this.#watches.has(watch)) return;
-        watch.isReady = true;
+        if (watch.isListenerReady || !this.#watches.has(watch)) return;
+        watch.isListenerReady = true;
         watch.position = from ?? watch.position;
         if (watch.node === 0) this.#attach(watch, this.#selectNode());
         else watch.nodeWatch.requestMore(from);
@@ -162,13 +162,13 @@ export class ClusterProxy implements NodeService {
   }
 
   /** Moves requests and watches to the leader. It must be called after each event of the cluster. */
-  followLeader(): void {
+  rerouteToLeader(): void {
     const { clock, isWiped } = this.#options;
     if (isWiped()) this.#highestRevision = 0;
     this.#selectNode();
     if (this.#pendingRequests.size + this.#watches.size === 0) return;
-    // The cluster may emit its event in the middle of a node's turn, during which no request can be sent, so the work is
-    // deferred.
+    // The cluster may emit an event while a node is in the middle of an event loop iteration. No request can be sent then, so the
+    // rerouting is deferred.
     clock.runClientCode(() =>
       clock.runSoon(() => {
         this.#retry();
@@ -179,7 +179,7 @@ export class ClusterProxy implements NodeService {
   }
 
   get #isInGracePeriod(): boolean {
-    return this.#options.clock.nowMs() < this.#graceUntilMs;
+    return this.#options.clock.nowMs() < this.#gracePeriodEndMs;
   }
 
   /** Returns the leader of the highest term, or else the node with the newest data. Returns 0 if no node works. */
@@ -189,7 +189,7 @@ export class ClusterProxy implements NodeService {
       (a, b) => getLeaderTerm(b) - getLeaderTerm(a) || b.revision - a.revision,
     );
     const leader = bestNode !== undefined && bestNode.leader === bestNode.id ? bestNode.id : 0;
-    if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
+    if (leader !== this.#leader) this.#gracePeriodEndMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
     this.#lastSummary = bestNode ?? this.#lastSummary;
     this.#highestRevision = Math.max(this.#highestRevision, bestNode?.revision ?? 0);
@@ -256,7 +256,7 @@ export class ClusterProxy implements NodeService {
    */
   #attach(watch: OpenWatch, node: number): void {
     detach(watch);
-    if (node === 0 || !watch.isReady) return;
+    if (node === 0 || !watch.isListenerReady) return;
     watch.node = node;
     watch.nodeWatch = this.#options.clients.watch(
       node,
@@ -274,14 +274,14 @@ export class ClusterProxy implements NodeService {
       watch.position = { after, skip };
     } else if (event.kind === 'changes') {
       watch.position = { after: event.revision, skip: event.skip ?? 0 };
-      watch.isReady = false;
+      watch.isListenerReady = false;
     } else this.#watches.delete(watch);
     watch.onEvent(event);
   }
 
   /** Replaces the real cluster id and session ids in a response with the random ones that clients see. */
-  #maskIds(reply: Reply): Reply {
-    if (reply.kind === 'session') return { ...reply, id: shiftSessionId(reply.id, this.#sessionShift) };
+  #toClientIds(reply: Reply): Reply {
+    if (reply.kind === 'session') return { ...reply, id: shiftSessionId(reply.id, this.#sessionIdOffset) };
     if (reply.kind !== 'status') return reply;
     // A follower may still believe in a leader that is gone.
     const leader = this.#leader === 0 ? undefined : reply.status.leader;
@@ -289,12 +289,12 @@ export class ClusterProxy implements NodeService {
   }
 
   /** Converts the session id that a client has sent back to the real one. */
-  #unmaskSession(request: Request): Request {
+  #restoreRealSessionId(request: Request): Request {
     if (request.kind !== 'write' || canAddSession(request.command)) return request;
     const tag = decodeWriteOperation(request)?.session;
     if (tag === undefined) return request;
     const command = Uint8Array.from(request.command);
-    writeSession(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });
+    writeSession(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionIdOffset) });
     return { kind: 'write', command };
   }
 }
@@ -311,8 +311,8 @@ function canServeLocally(request: Request): boolean {
 }
 
 /**
- * Detaches a watch from its node. The position is updated first, because an idle watch advances without events, and the revision
- * of its last event may be compacted by now.
+ * Detaches a watch from its node. An idle watch advances without events, so its position is first updated from the node.
+ * Otherwise it would resume at the revision of its last event, which may be compacted by now.
  */
 function detach(watch: OpenWatch): void {
   const { nodeWatch, position } = watch;

@@ -1,5 +1,5 @@
 /**
- * The real directory of a node in virtual time. It mirrors the durable content of the node's simulated disk. The real files are
+ * A real directory for a simulated node. It mirrors the durable content of the node's simulated disk. The real files are
  * never synced.
  */
 import {
@@ -32,7 +32,7 @@ import { emptyDirectory } from '../../cluster/directory-lock.ts';
 
 type Entries = Directory['durable'];
 
-export class DiskDirectory implements DiskMirror {
+export class DirectoryMirror implements DiskMirror {
   readonly #path: string;
   /** The mirrored files, by path. */
   #files: ReadonlyMap<string, DiskFile> = new Map();
@@ -47,7 +47,7 @@ export class DiskDirectory implements DiskMirror {
   load(): DiskImage {
     const entries: Entries = new Map();
     if (existsSync(this.#path)) entries.set(DATA_DIRECTORY, createDirectory(loadEntries(this.#path)));
-    return { root: createDirectory(entries), pendingNameChanges: [] };
+    return { root: createDirectory(entries), pendingDirectoryChanges: [] };
   }
 
   attach(root: Directory): void {
@@ -81,7 +81,7 @@ export class DiskDirectory implements DiskMirror {
     });
   }
 
-  /** Opens a descriptor for each name of a file. A file may have two names after a power cut. */
+  /** Opens a descriptor for each path of a file. A file may have two paths if a power cut interrupted a rename. */
   #openDescriptors(file: DiskFile): readonly number[] {
     if (this.#openFile?.file === file) return this.#openFile.descriptors;
     this.#closeOpenFile();

@@ -2,27 +2,27 @@
 import { at } from '../../lib/assert.ts';
 import type { Position } from './recording.ts';
 import type { NodeView } from '../../cluster/view.ts';
-import type { ShownView } from './view.ts';
+import type { ClusterViewWithTime } from './view.ts';
 
 const VIEWS_MAX = 2000;
 
 interface StoredView {
-  readonly view: ShownView;
+  readonly view: ClusterViewWithTime;
   readonly position: Position;
   /** Whether an important event has happened since the previous view. */
-  readonly isEvent: boolean;
+  readonly hasImportantEvent: boolean;
 }
 
 export class PastViews {
   #views: StoredView[] = [];
   /**
-   * The index of the view that is shown, and the position in the run that is shown, which may be a little later than the position
-   * at which the view was stored. The cursor is undefined while the present is shown.
+   * The cursor is undefined while the present is shown. Otherwise `index` selects the stored view that is shown, and `position`
+   * is the chosen position in the run. That position may be a little later than the one at which the view was stored.
    */
   #cursor: { readonly index: number; readonly position: Position } | undefined;
 
   /** The past view that is shown, or undefined while the present is shown. */
-  get shownView(): ShownView | undefined {
+  get shownView(): ClusterViewWithTime | undefined {
     if (this.#cursor === undefined) return undefined;
     const { view } = at(this.#views, this.#cursor.index);
     const { atMs } = this.#cursor.position;
@@ -35,7 +35,10 @@ export class PastViews {
   }
 
   /** Adds the newest view. A second view of the same moment replaces the first. */
-  add(view: ShownView, { position, isEvent }: Pick<StoredView, 'position' | 'isEvent'>): void {
+  add(
+    view: ClusterViewWithTime,
+    { position, hasImportantEvent }: Pick<StoredView, 'position' | 'hasImportantEvent'>,
+  ): void {
     const lastView = this.#views.at(-1);
     const isSameMoment = lastView !== undefined && lastView.view.atMs === view.atMs;
     if (isSameMoment) this.#views.pop();
@@ -43,7 +46,7 @@ export class PastViews {
     this.#views.push({
       view: { ...view, nodes },
       position,
-      isEvent: isEvent || (isSameMoment && lastView.isEvent),
+      hasImportantEvent: hasImportantEvent || (isSameMoment && lastView.hasImportantEvent),
     });
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }
@@ -52,7 +55,9 @@ export class PastViews {
   stepBack(unit: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
     const currentIndex = this.#cursor?.index ?? this.#views.length - 1;
-    const index = this.#views.findLastIndex(({ isEvent }, i) => i < currentIndex && (isEvent || unit === 'turn'));
+    const index = this.#views.findLastIndex(
+      ({ hasImportantEvent }, i) => i < currentIndex && (hasImportantEvent || unit === 'turn'),
+    );
     this.#show(Math.max(0, index));
   }
 
@@ -62,7 +67,9 @@ export class PastViews {
    */
   stepForward(unit: 'turn' | 'event'): void {
     const currentIndex = this.#cursor?.index ?? this.#views.length;
-    const index = this.#views.findIndex(({ isEvent }, i) => i > currentIndex && (isEvent || unit === 'turn'));
+    const index = this.#views.findIndex(
+      ({ hasImportantEvent }, i) => i > currentIndex && (hasImportantEvent || unit === 'turn'),
+    );
     if (index === -1 || index === this.#views.length - 1) this.showPresent();
     else this.#show(index);
   }

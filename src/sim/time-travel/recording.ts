@@ -30,7 +30,7 @@ import type { VirtualAction } from './api.ts';
 const ACTIONS_MAX = 100_000;
 /** The maximum total size of the recorded requests. */
 const BYTES_MAX = 32 * 1024 * 1024;
-const ACTIONS_PER_FRAME = 1000;
+const ACTIONS_PER_CHUNK = 1000;
 
 /** A position in a run, between two steps. */
 export interface Position {
@@ -139,8 +139,10 @@ function decodeActions(encodedActions: readonly EncodedAction[]): readonly Recor
 const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('actions', RECORDED_ACTIONS_SCHEMA);
 
 export class Recording {
-  /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
-  readonly #frames: Uint8Array[] = [];
+  /**
+   * Older actions are encoded in chunks of {@link ACTIONS_PER_CHUNK}, because they would take ten times the memory as objects.
+   */
+  readonly #encodedChunks: Uint8Array[] = [];
   #unencodedActions: RecordedAction[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
@@ -165,8 +167,8 @@ export class Recording {
     this.#unencodedActions.push(recorded);
     this.#requestBytes += bytes;
     if (action.kind === 'command') this.#commands.push({ position, text: action.text });
-    if (this.#unencodedActions.length < ACTIONS_PER_FRAME) return;
-    this.#frames.push(ACTIONS_CODEC.encode(this.#unencodedActions));
+    if (this.#unencodedActions.length < ACTIONS_PER_CHUNK) return;
+    this.#encodedChunks.push(ACTIONS_CODEC.encode(this.#unencodedActions));
     this.#unencodedActions = [];
   }
 
@@ -181,17 +183,17 @@ export class Recording {
         'too_large',
         `the recording is full: it ends after ${this.#recordedCount} actions, before that moment`,
       );
-    return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actionCount);
+    return [...this.#encodedChunks.flatMap(decodeChunk), ...this.#unencodedActions].slice(0, position.actionCount);
   }
 
   get #recordedCount(): number {
-    return this.#frames.length * ACTIONS_PER_FRAME + this.#unencodedActions.length;
+    return this.#encodedChunks.length * ACTIONS_PER_CHUNK + this.#unencodedActions.length;
   }
 }
 
-function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAction[] {
-  return ACTIONS_CODEC.decode(frame).map(({ position, action }) => ({
-    position: { ...position, actionCount: frameIndex * ACTIONS_PER_FRAME + position.actionCount },
+function decodeChunk(chunk: Uint8Array, chunkIndex: number): readonly RecordedAction[] {
+  return ACTIONS_CODEC.decode(chunk).map(({ position, action }) => ({
+    position: { ...position, actionCount: chunkIndex * ACTIONS_PER_CHUNK + position.actionCount },
     action,
   }));
 }

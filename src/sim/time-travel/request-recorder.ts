@@ -15,15 +15,15 @@ type Request = Parameters<ClientRequestListener>[0];
 type ClientResponse = Parameters<ReturnType<ClientRequestListener>>[0];
 
 /**
- * The number of session operations that are remembered in order to recognize retries. A small number is enough, because a client
- * that retries does so soon.
+ * The number of session operations that are remembered in order to recognize retries. A small number is enough, because clients
+ * retry soon after a failed attempt.
  */
 const SESSION_OPERATIONS_MAX = 1000;
 
 /** One operation of a client. Within a session, it may take several attempts. */
 interface ClientOperation {
   readonly step: Step;
-  readonly recording: RecordedRequest;
+  readonly historyRecord: RecordedRequest;
   attemptCount: number;
   hasEnded: boolean;
 }
@@ -63,7 +63,7 @@ export class RequestRecorder {
     const sessionKey = session && `${session.id}/${session.seq}`;
     const operation = this.#sessionOperations.get(sessionKey ?? '') ?? {
       step,
-      recording: this.#history.begin('external', step),
+      historyRecord: this.#history.begin('external', step),
       attemptCount: 0,
       hasEnded: false,
     };
@@ -95,7 +95,7 @@ export class RequestRecorder {
 }
 
 function endOperation(operation: ClientOperation, outcome: Outcome, step: Step): void {
-  if (!operation.hasEnded) operation.recording.end(outcome, step);
+  if (!operation.hasEnded) operation.historyRecord.end(outcome, step);
   operation.hasEnded = true;
 }
 

@@ -1,6 +1,9 @@
-/** The settings of a run in virtual time: fast nodes, and a network slow enough to watch. */
+/**
+ * The settings of a run in virtual time. Nodes compute quickly, and the network is slow enough that a user can follow the
+ * messages.
+ */
 import type { RaftConfig } from '../../raft/config.ts';
-import { type DiskState, HEALTHY_DISK } from '../engine/host.ts';
+import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -33,7 +36,7 @@ export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'i
 /** The minimum election timeout. */
 export const ELECTION_MS = 250;
 
-/** Simulated links are slower than real messages between threads. */
+/** A simulated link has a higher latency than the channel between the threads of a real cluster. */
 const HEALTHY_LINK_QUALITY: LinkQuality = {
   latencyMsMin: 2,
   jitterMs: 3,
@@ -69,7 +72,7 @@ export function createLinkQuality(
 }
 
 /** The simulated faults for each disk state that the user can choose. */
-export const DISK_STATES: Readonly<Record<Hardware['disk'], DiskState>> = {
+export const DISK_STATES: Readonly<Record<Hardware['disk'], DiskFaultSettings>> = {
   healthy: HEALTHY_DISK,
   slow: { ...HEALTHY_DISK, syncMs: SLOW_SYNC_MS },
   full: { ...HEALTHY_DISK, freeBytes: 0 },
@@ -80,8 +83,8 @@ export const DISK_STATES: Readonly<Record<Hardware['disk'], DiskState>> = {
 };
 
 /**
- * The number of writes that nodes keep, which covers a few minutes of load. It is small because all nodes share the memory of one
- * process.
+ * The number of recent writes that nodes keep in their logs and key histories, which covers a few minutes of the workload. It is
+ * small because all nodes share the memory of one process.
  */
 const RETAINED_WRITES = 5000;
 /**
@@ -140,7 +143,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       raft: {
         electionMs: ELECTION_MS,
         // The test server (`isInstant`) uses etcd's default of 100 ms, because the longer interval saves CPU. While one node is
-        // down, the others never quiesce, and their heartbeats are then the only cost of idling or of skipping time.
+        // down, the others never quiesce, so the cost of advancing the clock depends on the number of heartbeats.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
         noop: settings.omitsNoop !== true,
@@ -163,7 +166,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     getRaftOverrides: (id) => computeTimeoutRange(timeoutOrder, id),
     timing: isInstant ? INSTANT_TIMING : DEFAULT_TIMING,
     quality: createLinkQuality({ loss: 0, delayMs: 0 }, isInstant),
-    earlierBoots: (runNumber - 1) * BOOTS_MAX,
+    bootIdOffset: (runNumber - 1) * BOOTS_MAX,
   };
 }
 

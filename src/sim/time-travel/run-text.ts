@@ -2,7 +2,7 @@
  * Encodes a run in virtual time as a short text that others can replay. The text holds the seed, the nodes and all external
  * input. It is untrusted, so decoding validates everything. The format is:
  *
- * okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
+ * okv1.<body>.<CRC-32 of the body>, where the body is the binary run (lib/codec/schema.ts), deflated and in base64url
  */
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';

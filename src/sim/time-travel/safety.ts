@@ -1,5 +1,6 @@
 /**
- * Checks the five safety properties of Figure 3 of the Raft paper on the frames of a run, whichever implementation produced them.
+ * Checks the five safety properties of Figure 3 of the Raft paper on each frame of a trace. The trace may come from any Raft
+ * implementation.
  */
 import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } from './trace.ts';
 
@@ -52,7 +53,7 @@ export class SafetyChecker {
       if (server.status === 'crashed') continue;
       // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
       const previousIfUp = previous?.status === 'crashed' ? undefined : previous;
-      const newlyCommitted = this.#recordCommitted(server, previousIfUp?.commitIndex ?? 0);
+      const newlyCommitted = this.#recordNewlyCommitted(server, previousIfUp?.commitIndex ?? 0);
       findings.push(...servers.filter(isLeader).map((leader) => checkCompleteness(leader, newlyCommitted, server.id)));
       findings.push(this.#checkApplied(server, previousIfUp?.lastApplied ?? 0));
     }
@@ -68,7 +69,7 @@ export class SafetyChecker {
   }
 
   /** Returns the entries that this server is the first to commit. */
-  #recordCommitted(server: ServerState, afterIndex: number): readonly ObservedEntry[] {
+  #recordNewlyCommitted(server: ServerState, afterIndex: number): readonly ObservedEntry[] {
     return listObservedEntries(server, afterIndex, server.commitIndex).filter(
       (observedEntry) =>
         setIfAbsent(this.#committedEntries, observedEntry.entry.index, observedEntry) === observedEntry,
@@ -165,9 +166,7 @@ function listObservedEntries(
   return entries.map((entry) => ({ entry, server: id, term: currentTerm }));
 }
 
-/**
- * Stores a value unless the key has one already, and returns the value that the key has now. Evicts the oldest key of a full map.
- */
+/** Stores a value if the key is absent, and returns the key's current value. If the map is full, its oldest key is evicted. */
 function setIfAbsent<T>(map: Map<number, T>, key: number, value: T): T {
   const existingValue = map.get(key);
   if (existingValue !== undefined) return existingValue;

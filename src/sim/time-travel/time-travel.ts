@@ -1,6 +1,7 @@
 /**
- * The user's controls over a cluster in virtual time. A rewind replays the run from its start up to the position that the view
- * shows. The run then continues from there as a new branch.
+ * Implements the user's controls over a cluster in virtual time, such as step, undo and restart. The user can step back through
+ * stored views of the cluster. To act at such a past moment, the run is rewound: it is replayed from its start up to that moment,
+ * and continues from there as a new branch.
  */
 import type { ClusterMetadata } from '../../cluster/identity.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -83,6 +84,7 @@ export class TimeTravel implements TimeControl {
   }
 
   perform(action: VirtualAction): void {
+    // `get()` throws if the node does not exist.
     if ('node' in action) this.#options.nodes.get(action.node);
     this.#options.run.perform(action);
   }
@@ -104,7 +106,7 @@ export class TimeTravel implements TimeControl {
     return this.#options.run.commands.map(({ position, text }) => ({ atMs: position.atMs, text }));
   }
 
-  /** Steps through the past views first, and advances the run only when the present is shown. */
+  /** While the past is shown, a forward step only moves to the next stored view. Otherwise it advances the run. */
   control(action: TimeAction): void {
     const { pastViews, clock, onChange } = this.#options;
     if (this.#isRewinding || this.#isPlayingSharedRun) return;
@@ -204,7 +206,7 @@ export class TimeTravel implements TimeControl {
     }
   }
 
-  /** Stops a replay. */
+  /** Stops any replay that is in progress, and waits for it to end. */
   async close(): Promise<void> {
     this.#options.run.close();
     await this.#pendingRewind;
@@ -232,8 +234,7 @@ export class TimeTravel implements TimeControl {
   async #rewind({ target, reason, undoneCommand, settings }: RewindOptions): Promise<void> {
     const { run, pastViews, clock, clients, nodes, resetNodes, onRewound, onChange } = this.#options;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
-    // The result is not needed. The call throws if the recording is incomplete, so the rewind fails before it has changed
-    // anything.
+    // This call throws if the recording is incomplete. It is made here so that the rewind fails before it changes anything.
     run.listActionsBefore(target);
     this.#isRewinding = true;
     clock.control('stop');

@@ -8,10 +8,13 @@ import type { Step } from '../linearizability/history.ts';
 import type { LogEntry, TraceEvent, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
-/** Only this many pending attempts are remembered, because a response comes either soon or never. */
+/**
+ * The maximum number of pending attempts that are remembered. An attempt is one transmission of a request. The oldest attempts
+ * can be dropped, because a response that does not arrive soon never arrives.
+ */
 const PENDING_ATTEMPTS_MAX = 1000;
 
-export class TraceClients {
+export class ClientTracer {
   readonly #history: ClientHistory;
   readonly #recorder: RequestRecorder;
   readonly #pendingAttempts: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
@@ -21,8 +24,10 @@ export class TraceClients {
     this.#recorder = new RequestRecorder(this.#history);
   }
 
-  /** Records an attempt. Returns undefined for a request that is not about a single key. */
-  begin(id: number, server: number, request: Request): TraceEvent | undefined {
+  /**
+   * Records that a request was sent, and returns its trace event. Returns undefined unless the request operates on a single key.
+   */
+  recordRequest(id: number, server: number, request: Request): TraceEvent | undefined {
     const attempt = this.#recorder.begin(request, id);
     if (attempt === undefined) return undefined;
     this.#pendingAttempts.set(id, { server, attempt });
@@ -37,7 +42,7 @@ export class TraceClients {
    *
    * @param findEntry looks up an index in the log of a server
    */
-  end(
+  recordResponse(
     id: number,
     reply: ClientResponse,
     findEntry: (server: number, index: number) => LogEntry | undefined,

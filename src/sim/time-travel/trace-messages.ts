@@ -1,6 +1,6 @@
 /**
- * Describes the messages and log entries of our nodes in the terms of Figure 2 of the paper, with a note where they differ from
- * it.
+ * Describes this store's messages and log entries in the terms of Figure 2 of the Raft paper. A note explains each difference
+ * from the paper.
  */
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
@@ -16,9 +16,10 @@ export type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'du
 type Fields = Readonly<Record<string, string | number | boolean>>;
 
 const NOTES = {
-  preVote: 'PreVote is not in the paper (thesis §9.6). It asks about the next term, and changes no term and no vote.',
+  preVote:
+    'PreVote is not in the paper (thesis §9.6). It asks whether the receiver would grant its vote in the next term, without changing any term or vote.',
   transfer:
-    'The leader has handed over to this candidate (thesis §3.10), so a server may vote although it has just heard from that leader.',
+    'The leader is transferring leadership to this candidate (thesis §3.10), so a server may vote although it has just heard from that leader.',
   heartbeat:
     'In Figure 2 a heartbeat is an AppendEntries without entries. Here it also leaves out prevLogIndex and prevLogTerm, so leaderCommit is at most the follower’s matchIndex.',
   noOp: 'A new leader appends a no-op entry, so that it can commit an entry of its own term (§8).',
@@ -27,12 +28,15 @@ const NOTES = {
     'Once a follower’s log matches, this leader advances nextIndex when it sends, without waiting for the reply.',
   match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
   hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader can skip a whole term of conflicting entries (§5.3).',
-  read: 'Not in the paper: a follower asks the leader up to which index it must apply before it serves a read (thesis §6.4).',
+  readIndex:
+    'Not in the paper: before a follower serves a read, it asks the leader for the log index that it must have applied (thesis §6.4).',
   forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
-  snapshot: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
+  snapshotProbe: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
   snapshotReply: 'In Figure 13 the reply has only the term. Here it also reports the progress of the transfer.',
-  timeoutNow: 'Not in the paper: the leader hands over, and the receiver starts an election at once (thesis §3.10).',
-  loss: 'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
+  timeoutNow:
+    'Not in the paper: the leader transfers its leadership, and the receiver starts an election at once (thesis §3.10).',
+  lossNotice:
+    'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
 } as const;
 
 /** Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the paper. */
@@ -66,7 +70,13 @@ export function describeEnvelope(
         offset,
         done: offset + bytes.length === totalBytes,
       };
-      return createContent('InstallSnapshot', 'request', term, fields, bytes.length === 0 ? NOTES.snapshot : undefined);
+      return createContent(
+        'InstallSnapshot',
+        'request',
+        term,
+        fields,
+        bytes.length === 0 ? NOTES.snapshotProbe : undefined,
+      );
     }
     case 'snapshotAck':
       return createContent(
@@ -150,14 +160,14 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
     case 'timeoutNow':
       return createExtensionContent('TimeoutNow', 'request', term, NOTES.timeoutNow, { term });
     case 'readRequest':
-      return createExtensionContent('ReadIndex', 'request', term, NOTES.read, { term });
+      return createExtensionContent('ReadIndex', 'request', term, NOTES.readIndex, { term });
     case 'readReply':
-      return createExtensionContent('ReadIndex reply', 'accepted', term, NOTES.read, {
+      return createExtensionContent('ReadIndex reply', 'accepted', term, NOTES.readIndex, {
         term,
         readIndex: message.index,
       });
     case 'lossNotice':
-      return createExtensionContent('Loss notice', 'request', term, NOTES.loss, {
+      return createExtensionContent('Loss notice', 'request', term, NOTES.lossNotice, {
         term,
         index: message.index,
       });

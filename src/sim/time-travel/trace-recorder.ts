@@ -4,16 +4,16 @@ import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { VirtualAction } from './api.ts';
 import { SafetyChecker, findEntry } from './safety.ts';
-import { TraceClients } from './trace-clients.ts';
-import { TraceServers } from './trace-servers.ts';
-import { TraceTraffic } from './trace-traffic.ts';
+import { ClientTracer } from './trace-clients.ts';
+import { ServerTracer } from './trace-servers.ts';
+import { MessageTracer } from './trace-traffic.ts';
 import type { Frame, TraceEvent, SafetyProperty, Trace, Violation } from './trace.ts';
 
 /** The maximum number of frames in a trace, which is enough for about a minute of heartbeats between five servers. */
 export const FRAMES_MAX = 10_000;
 /**
- * The limit on the number of frames times the length of the longest log. Each change of a log copies its entries, so a run with
- * long logs keeps fewer frames.
+ * The limit on the product of the frame count and the length of the longest log. It bounds memory use, because each frame that
+ * changes a log holds a copy of that log.
  */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
 /** The frames that lead up to a violation are never dropped, so that it can still be explained. */
@@ -22,9 +22,9 @@ const FRAMES_BEFORE_VIOLATION = 500;
 export class TraceRecorder {
   readonly #scheduler: Scheduler;
   readonly #listFaultyLinks: () => readonly LinkView[];
-  readonly #servers: TraceServers;
-  readonly #traffic: TraceTraffic;
-  readonly #clients: TraceClients;
+  readonly #servers: ServerTracer;
+  readonly #traffic: MessageTracer;
+  readonly #clients: ClientTracer;
   readonly #checker: SafetyChecker = new SafetyChecker();
   /** The first violation of each property, oldest first. */
   #violations: readonly Violation[] = [];
@@ -37,9 +37,9 @@ export class TraceRecorder {
   constructor(scheduler: Scheduler, host: InProcessHost, listFaultyLinks: () => readonly LinkView[]) {
     this.#scheduler = scheduler;
     this.#listFaultyLinks = listFaultyLinks;
-    this.#servers = new TraceServers(scheduler, host);
-    this.#traffic = new TraceTraffic(scheduler, host);
-    this.#clients = new TraceClients({ nowMs: () => scheduler.nowMs });
+    this.#servers = new ServerTracer(scheduler, host);
+    this.#traffic = new MessageTracer(scheduler, host);
+    this.#clients = new ClientTracer({ nowMs: () => scheduler.nowMs });
   }
 
   /** See `TimeControl.trace`. */
@@ -61,13 +61,13 @@ export class TraceRecorder {
     if (JSON.stringify(links) !== JSON.stringify(this.#links)) this.#links = links;
     let event: TraceEvent | undefined;
     if (action.kind === 'command') event = { kind: 'command', text: action.text };
-    if (action.kind === 'request') event = this.#clients.begin(action.id, action.node, action.request);
+    if (action.kind === 'request') event = this.#clients.recordRequest(action.id, action.node, action.request);
     this.#record('action', event);
   }
 
   /** Records the response to a request, when it reaches its client. */
   recordResponse(id: number, clientResponse: ClientResponse): void {
-    const response = this.#clients.end(id, clientResponse, (serverId, index) => {
+    const response = this.#clients.recordResponse(id, clientResponse, (serverId, index) => {
       const server = this.#frames.at(-1)?.servers.find((each) => each.id === serverId);
       return server && findEntry(server, index);
     });
@@ -95,14 +95,19 @@ export class TraceRecorder {
     this.#lastRecordedStep = this.#scheduler.stepCount;
   }
 
-  /** Records a step in which no server took a turn, such as the loss of a message. */
+  /**
+   * Called after every step of the scheduler. It records the step unless {@link recordStep} has already done so. This covers
+   * steps in which no server took a turn, such as the loss of a message.
+   */
   finishStep(): void {
     if (this.#lastRecordedStep !== this.#scheduler.stepCount) this.recordStep();
   }
 
   /**
-   * Adds a frame unless nothing has changed. A numeric `cause` is the id of the server that took a turn, that is, processed its
-   * inbox and timers.
+   * Adds a frame unless nothing has changed.
+   *
+   * @param cause the id of the server that took a turn (processed its inbox and timers), `action` for an external input, or
+   * `step` for any other step of the scheduler
    */
   #record(cause: number | 'action' | 'step', event: TraceEvent | undefined): void {
     const { nodes, nowMs } = this.#scheduler;

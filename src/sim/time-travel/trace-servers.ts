@@ -14,7 +14,7 @@ interface CachedState {
   readonly state: ServerState;
   /** The state is read again only if one of these values has changed. */
   readonly dependencies: readonly unknown[];
-  /** The observation from which the state was read. It has the election deadline on the node's own clock. */
+  /** The node's report from which the state was read. Unlike `state`, it gives the election deadline on the node's own clock. */
   readonly lastObservation: ScheduledNode['observation'];
 }
 
@@ -29,11 +29,11 @@ const EMPTY_RAFT_STATE = {
   progress: [],
 } as const;
 
-export class TraceServers {
+export class ServerTracer {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
   readonly #cachedStates: Map<number, CachedState> = new Map();
-  /** When each follower last heard from the leader of its term, on its own clock. */
+  /** When each follower last heard from its current leader, measured on the follower's clock. */
   readonly #leaderContactMs: Map<number, number> = new Map();
 
   constructor(scheduler: Scheduler, host: InProcessHost) {
@@ -73,6 +73,7 @@ export class TraceServers {
     const simNode = this.#host.node(id);
     const previousState = cached?.state;
     if (observation === undefined || simNode.node === undefined) {
+      // The node is down, so its state is recovered from a copy of its disk.
       const recoveredNode = simNode.recoverCopy();
       if (recoveredNode === undefined)
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };

@@ -1,4 +1,7 @@
-/** Follows each message of a traced run from its sender to its receiver. A message is recognized by the identity of its envelope. */
+/**
+ * Follows each message of a traced run from its sender to its receiver. Messages are told apart by the object identity of their
+ * envelopes.
+ */
 import type { Envelope } from '../../net/protocol.ts';
 import { type InFlightMessage, decodeFrameMessages } from '../engine/in-flight-message.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
@@ -7,18 +10,18 @@ import { getEnvelopeKindName, formatOrdinal } from '../engine/selectors.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import type { Frame, Message, PendingMessage } from './trace.ts';
 
-export class TraceTraffic {
+export class MessageTracer {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
   /** The latest description of every message that is shown. */
   readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
   /**
-   * When each Raft message was sent. A duplicate has a new envelope around the same message object, so it keeps the original
-   * time.
+   * When each Raft message was sent. A duplicated message has a new envelope but the same message object, so it gets the send
+   * time of the original.
    */
   readonly #sentMs: WeakMap<object, number> = new WeakMap();
   #pendingMessages: readonly PendingMessage[] = [];
-  /** The ids of the messages that have arrived and wait for a turn of their receiver. */
+  /** The ids of the messages that are in a receiver's inbox and have not been processed yet. */
   #arrivedIds: ReadonlySet<number> = new Set();
   #lastId = 0;
 
@@ -30,9 +33,9 @@ export class TraceTraffic {
   /**
    * Returns the traffic since the last call.
    *
-   * @param steppingServer the server that has just taken a turn, or 0 if there is none
+   * @param activeServerId the server that has just taken a turn, or 0 if there is none
    */
-  collectTraffic(steppingServer: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
+  collectTraffic(activeServerId: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
     const { inFlightMessages, lostMessages, messages, nodes, nowMs } = this.#scheduler;
     const previousById = new Map(this.#pendingMessages.map((pending) => [pending.message.id, pending]));
     const pending: PendingMessage[] = [];
@@ -73,7 +76,7 @@ export class TraceTraffic {
     const received: Message[] = [];
     for (const vanishedMessage of previousById.values()) {
       const { message, status } = vanishedMessage;
-      if (message.to === steppingServer && this.#arrivedIds.has(message.id)) received.push(message);
+      if (message.to === activeServerId && this.#arrivedIds.has(message.id)) received.push(message);
       else if (status !== 'lost') {
         const dueMs = message.dueMs ?? nowMs;
         pending.push({ message: { ...message, dueMs }, status: 'lost', selector: undefined });
@@ -104,8 +107,8 @@ export class TraceTraffic {
 }
 
 /**
- * Builds the selector of a message: the text by which a command refers to it, such as `next vote n1>n2`. Messages of the same
- * kind on the same link are numbered, and those in flight come before those that are held.
+ * Builds the selector of a message, which is the text by which a command refers to it, such as `next vote n1>n2`. Messages of the
+ * same kind on the same link are numbered, starting with the messages in flight and ending with the held messages.
  *
  * @param counts the number of messages seen so far for each kind and link, which this call updates
  */

@@ -37,15 +37,15 @@ export interface ServerState {
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {
     readonly id: number;
-    /** This is undefined for a node that a student has written, because the lab does not read its nextIndex. */
+    /** This is undefined in the lab, where students run their own Raft code, because the lab does not read a node's nextIndex. */
     readonly nextIndex: number | undefined;
     readonly matchIndex: number;
   }[];
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
   /**
-   * The time until which a follower assumes that its leader is alive. That is one minimum election timeout, measured on the
-   * follower's clock, after it last heard from the leader (§6).
+   * The time until which a follower assumes that its leader is alive (§6). It is the time of the last message from the leader
+   * plus the minimum election timeout, as measured by the follower's clock.
    */
   readonly trustsLeaderUntilMs?: number | undefined;
   /** Whether the server abstains from voting because its disk may have lost entries. The paper does not consider this case. */
@@ -77,7 +77,7 @@ export interface Message {
   readonly dueMs: number | undefined;
 }
 
-/** Predicts whether the receiver will accept a message, and lists the checks of Figure 2 that decide it. */
+/** A prediction of whether the receiver will accept a message, with the checks of Figure 2 that decide the outcome. */
 export interface DeliveryPreview {
   /** A sentence such as `On delivery, n3 will append the entry`. */
   readonly summary: string;
@@ -144,7 +144,7 @@ export interface Violation {
   readonly property: SafetyProperty;
   /** The position of the violating frame in the trace. */
   readonly frameIndex: number;
-  /** The servers that show the violation. The one that took the violating step is first. */
+  /** The servers that are involved in the violation. The server whose step caused it is listed first. */
   readonly servers: readonly number[];
   /** The entry that is missing, replaced or in conflict. */
   readonly entry: LogEntry | undefined;

@@ -1,16 +1,24 @@
 /** Decides which moments of a run the user can step to. */
 import type { HostResult, Observation } from '../engine/host.ts';
 
-/** After an event, a view is stored after every turn for this many milliseconds, which is enough for a message and its reply. */
+/**
+ * After an event or a request, a view is stored for every turn during this many milliseconds. That is long enough for a message
+ * and its reply.
+ */
 const CAPTURE_WINDOW_MS = 12;
-/** Requests that are closer together than this count as a workload. Views are stored only for the first of them. */
+/**
+ * Requests that follow each other within this interval count as a continuous workload. Views are stored only for the first
+ * request of a workload.
+ */
 const WORKLOAD_GAP_MS = 100;
 
 /**
- * An `event` is a new role, a new term, a truncated log or a crash. A `request` is a commit or a reply. A `turn` is any other
- * change.
+ * The kind of change that a turn has made:
+ * - `event`: a new role, a new term, a truncated log or a crash.
+ * - `request`: progress of a client request, such as a commit or a reply.
+ * - `turn`: any other change.
  */
-export type TurnKind = 'event' | 'request' | 'turn';
+export type ChangeKind = 'event' | 'request' | 'turn';
 
 /**
  * Classifies the turns of nodes. In one turn, a node processes its inbox and its timers. Most turns change nothing, such as those
@@ -28,7 +36,7 @@ export class TurnClassifier {
    * Records a change, and returns whether a view of it should be stored for the user to step back to. Storing a view of every
    * turn would cost too much under load.
    */
-  recordChange(kind: TurnKind, nowMs: number): boolean {
+  recordChange(kind: ChangeKind, nowMs: number): boolean {
     const isCapturing = nowMs < this.#captureUntilMs;
     if (kind === 'turn') return isCapturing;
     const isWorkload = kind === 'request' && !isCapturing && nowMs - this.#lastRequestMs < WORKLOAD_GAP_MS;
@@ -38,7 +46,7 @@ export class TurnClassifier {
   }
 
   /** Returns undefined for a turn that has changed nothing. */
-  classify(id: number, { events, observation }: Extract<HostResult, { readonly kind: 'up' }>): TurnKind | undefined {
+  classify(id: number, { events, observation }: Extract<HostResult, { readonly kind: 'up' }>): ChangeKind | undefined {
     const previous = this.#observations.get(id);
     const { raft, truncatedAfter } = observation;
     const isNewTerm = raft.term > this.#highestTerm;

@@ -9,7 +9,7 @@ export interface TimeView {
   readonly speed: number;
 }
 
-export interface ShownView extends ClusterView {
+export interface ClusterViewWithTime extends ClusterView {
   /** This is undefined for a cluster in real time. */
   readonly time?: TimeView;
 }

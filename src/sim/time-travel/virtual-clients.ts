@@ -31,13 +31,13 @@ export interface ClientProcess {
   /** Whether messages between the process and the nodes arrive. */
   readonly isConnected: boolean;
   /**
-   * Runs a callback of one of the process's clients as soon as the process can run. `request` and `reply` are given if the
-   * callback delivers a reply.
+   * The callback delivers a reply or a connection change to a client in this process. It runs as soon as the process is not
+   * paused. For a reply, `request` and `reply` are given too.
    */
   deliver(callback: () => void, request?: Request, reply?: Reply): void;
 }
 
-/** Nodes time out every request sooner than this. */
+/** An upper bound on the response time. Nodes time out every request before this. */
 const RESPONSE_MS_MAX = 15_000;
 
 /** A process without faults. */
@@ -48,7 +48,10 @@ export class VirtualClients {
   readonly #time: VirtualTime;
   readonly #openClients: Map<StoreClient, PortTransport> = new Map();
   readonly #transportOwners: Map<PortTransport, ClientProcess> = new Map();
-  /** The clients that make membership changes. They are closed when another run begins. */
+  /**
+   * The clients that must not outlive the current run, such as those that change the membership. They are closed before each
+   * replay.
+   */
   readonly #runScopedClients: Set<StoreClient> = new Set();
   /** The requests that await a response, by id, with their callbacks and the times at which they were sent. */
   readonly #pendingRequests: Map<
@@ -61,7 +64,7 @@ export class VirtualClients {
   readonly #onRequest: (hasSucceeded: boolean) => void;
   #leader = 0;
 
-  /** @param onRequest called when a request that the user may want to follow is sent, and when it succeeds */
+  /** @param onRequest called with false when a request of the user is sent, and with true when that request succeeds */
   constructor(
     run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>,
     time: VirtualTime,
@@ -157,13 +160,13 @@ export class VirtualClients {
     const pendingRequests = [...this.#pendingRequests.values()];
     this.#pendingRequests.clear();
     for (const { onResponse } of pendingRequests) onResponse({ kind: 'error', code: 'unknown', message: reason });
-    // The callbacks of these requests must run before the clock changes to that of the new run.
+    // Let the callbacks of the failed requests run now, while the clock still shows the time of the old run.
     await yieldToEventLoop();
   }
 
   /**
-   * Sends a request to a node. Returns a function that abandons the request. After that, `onResponse` is not called, and the
-   * request no longer makes stopped time advance.
+   * Sends a request to a node, and returns a function that abandons the request. An abandoned request does not call `onResponse`,
+   * and no longer makes the clock advance automatically.
    */
   submit(
     node: number,
@@ -194,7 +197,7 @@ export class VirtualClients {
       forward,
       ...(retryInNodeSession ? { repeat: retryInNodeSession } : {}),
     });
-    this.#time.advanceWhileAwaited();
+    this.#time.scheduleAutoAdvance();
     return () => void this.#pendingRequests.delete(id);
   }
 

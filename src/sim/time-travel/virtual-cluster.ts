@@ -24,7 +24,7 @@ import type { ClientOptions } from '../../client/api.ts';
 import type {
   RunSetup,
   MessageAction,
-  ShownCluster,
+  InteractiveCluster,
   TimeControl,
   ClientRequestListener,
   VirtualAction,
@@ -40,26 +40,26 @@ import type { SharedRun } from './run-text.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
 import type { ActionDetail, ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
-import type { ShownView } from './view.ts';
+import type { ClusterViewWithTime } from './view.ts';
 import { VirtualClients } from './virtual-clients.ts';
 import { VirtualNodes } from './virtual-nodes.ts';
 import { VirtualRun } from './virtual-run.ts';
 import { pickSelectableSettings, deriveRunSeed } from './run-settings.ts';
-import { type TurnKind, TurnClassifier } from './turn-classifier.ts';
+import { type ChangeKind, TurnClassifier } from './turn-classifier.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { toStartError } from '../../cluster/start-error.ts';
 
 const VIEW_INTERVAL_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
 const USER_EVENT = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
-const QUIET_EVENT = { kind: 'time', text: 'nothing happened for a second' } as const;
+const IDLE_STEP_EVENT = { kind: 'time', text: 'nothing happened for a second' } as const;
 
 /** The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended. */
 const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
-  hold: 'does not get its message through to',
-  release: 'gets its message through to',
+  hold: 'is held back from delivering its message to',
+  release: 'releases its held message to',
   drop: 'loses its message to',
-  deliver: 'at once gets its message through to',
+  deliver: 'immediately delivers its message to',
   duplicate: 'sends its message twice to',
 };
 
@@ -73,19 +73,21 @@ export interface VirtualClusterOptions
   readonly timeoutOrder?: readonly number[];
   /** See {@link RunSetup}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
-  /** Looks up mutants by name. It is required if the options name a mutant. */
+  /**
+   * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required if
+   * `broken` is set.
+   */
   readonly mutantRegistry?: MutantRegistry;
   /** If true, the nodes are not started until {@link VirtualCluster.playSharedRun} is called. Default false. */
   readonly isForReplay?: boolean;
   /**
-   * Makes stopped time advance by itself while a client waits for a response. The clock then does not keep the process alive.
-   * Default false.
+   * If true, the stopped clock advances automatically while a client waits for a response, and its timers do not keep the process
+   * alive. Default false.
    */
   readonly autoAdvances?: boolean;
   /**
-   * The mode of the test server. It requires `autoAdvances`. Healthy links, disks and nodes add no latency, so a running clock
-   * keeps up with real time regardless of the number of requests. The run is not recorded, so it cannot be rewound. Default
-   * false.
+   * If true, healthy links, disks and nodes add no latency, so a running clock keeps up with real time under any load. The run is
+   * not recorded, so it cannot be rewound. The test server uses this mode. It requires `autoAdvances`. Default false.
    */
   readonly isInstant?: boolean;
   /** If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default false. */
@@ -93,8 +95,8 @@ export interface VirtualClusterOptions
 }
 
 /**
- * Keeps the data in memory unless a directory is given. The code for directories and ports is loaded on demand, because a web
- * page has neither.
+ * Opens the cluster's data, which is kept in memory unless a directory is given. The code for directories is imported on demand,
+ * because it cannot run in a browser.
  */
 async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Promise<ClusterData> {
   const options = { nodes, engine, name: 'demo' };
@@ -103,7 +105,7 @@ async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Prom
   return await ClusterDirectory.open(dataDir, options);
 }
 
-export class VirtualCluster implements ShownCluster {
+export class VirtualCluster implements InteractiveCluster {
   readonly time: TimeControl;
   readonly #options: VirtualClusterOptions;
   readonly #clock: VirtualTime;
@@ -115,13 +117,12 @@ export class VirtualCluster implements ShownCluster {
   readonly #nodes: VirtualNodes;
   readonly #clients: VirtualClients;
   readonly #events: EventStream = new EventStream(0);
-  readonly #viewListeners: Listeners<ShownView> = new Listeners();
+  readonly #viewListeners: Listeners<ClusterViewWithTime> = new Listeners();
   readonly #clientRequestListeners: Set<ClientRequestListener> = new Set();
   readonly #refreshTimer: NodeJS.Timeout;
   #classifier: TurnClassifier = new TurnClassifier();
   #lastViewMs = -1;
-  /** Whether an event has happened since the last view. */
-  #hasEvent = false;
+  #hasEventSinceLastView = false;
 
   /**
    * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
@@ -141,7 +142,7 @@ export class VirtualCluster implements ShownCluster {
       await cluster.stop();
       throw toStartError(error);
     }
-    const sameInputText = data.identity.isNew ? 'the same keys' : 'the same keys and data';
+    const sameInputText = data.identity.isNew ? 'the same key presses' : 'the same key presses and data';
     const text = `--seed ${options.seed} and ${sameInputText} give the same run`;
     cluster.#log({ atMs: 0, node: 0, level: 1, kind: 'seed', text });
     return cluster;
@@ -173,11 +174,11 @@ export class VirtualCluster implements ShownCluster {
     this.#clock = new VirtualTime({
       run,
       isInstant,
-      onChange: (isQuiet) => {
-        if (isQuiet) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...QUIET_EVENT });
+      onChange: (wasStepIdle) => {
+        if (wasStepIdle) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...IDLE_STEP_EVENT });
         this.#publishView();
       },
-      isAwaited:
+      shouldAutoAdvance:
         options.autoAdvances === true
           ? () =>
               this.#clients.hasPendingRequests ||
@@ -345,7 +346,10 @@ export class VirtualCluster implements ShownCluster {
     return this.#clients.open(options);
   }
 
-  /** Creates a service that represents the whole cluster. The service keeps working when any minority of the nodes fails. */
+  /**
+   * Creates a service that routes each request to a working node. The service stays available when any minority of the nodes
+   * fails.
+   */
   createProxy(): NodeService {
     const proxy = new ClusterProxy({
       clock: this.#clock,
@@ -358,16 +362,16 @@ export class VirtualCluster implements ShownCluster {
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
       onClientRequest: (request) => this.#reportClientRequest(request),
     });
-    this.onEvent(() => proxy.followLeader());
+    this.onEvent(() => proxy.rerouteToLeader());
     return proxy;
   }
 
   /** Returns the view that the user sees, which may be of the present or of the past. */
-  view(): ShownView {
+  view(): ClusterViewWithTime {
     return this.#pastViews.shownView ?? this.#buildPresentView();
   }
 
-  #buildPresentView(): ShownView {
+  #buildPresentView(): ClusterViewWithTime {
     const { scheduler, network } = this.#run;
     const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
@@ -398,7 +402,7 @@ export class VirtualCluster implements ShownCluster {
     return this.#events.listen(listener);
   }
 
-  onView(listener: (view: ShownView) => void): () => void {
+  onView(listener: (view: ClusterViewWithTime) => void): () => void {
     return this.#viewListeners.add('onView()', listener);
   }
 
@@ -464,7 +468,7 @@ export class VirtualCluster implements ShownCluster {
   #beforeAction(action: VirtualAction): void {
     if (this.#timeTravel.isPlayingSharedRun) this.#logReplayedAction(action);
     this.#nodes.beforeAction(action);
-    this.#clock.advanceWhileAwaited();
+    this.#clock.scheduleAutoAdvance();
   }
 
   /** Logs an action of a shared run, which the user has not seen before. */
@@ -519,8 +523,8 @@ export class VirtualCluster implements ShownCluster {
   }
 
   /** Reports a change to the clock, and returns whether a view of it should be stored. */
-  #reportChange(kind: TurnKind): boolean {
-    this.#hasEvent ||= kind !== 'turn';
+  #reportChange(kind: ChangeKind): boolean {
+    this.#hasEventSinceLastView ||= kind !== 'turn';
     this.#clock.reportChange(kind !== 'turn');
     if (this.#options.isInstant === true) return kind === 'event';
     return this.#classifier.recordChange(kind, this.time.nowMs());
@@ -549,8 +553,8 @@ export class VirtualCluster implements ShownCluster {
     const pastView = this.#pastViews.shownView;
     const view = pastView ?? this.#buildPresentView();
     if (pastView === undefined) {
-      this.#pastViews.add(view, { position: this.#run.position, isEvent: this.#hasEvent });
-      this.#hasEvent = false;
+      this.#pastViews.add(view, { position: this.#run.position, hasImportantEvent: this.#hasEventSinceLastView });
+      this.#hasEventSinceLastView = false;
     }
     this.#viewListeners.notify(view);
   }

@@ -154,7 +154,7 @@ export class VirtualNode implements ClusterNode {
   /** Returns the view of the node, to which the cluster adds `isIsolated`, `group` and `memberRole`. */
   view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     if (this.#state === 'running') this.#refreshStatus();
-    // A failing disk fails only one write, so it is healthy again after that failure.
+    // The `failing` fault makes only one write fail. Once that has happened, the disk is shown as healthy again.
     if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')
       this.#hardware = { ...this.#hardware, disk: 'healthy' };
     return {

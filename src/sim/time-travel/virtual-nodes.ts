@@ -11,7 +11,7 @@ import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The directory and the client port of an added node must be ready within this much virtual time. */
+/** After a node is added, virtual time advances by at most this much until the node's directory and client port are ready. */
 const PREPARE_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
@@ -25,7 +25,7 @@ interface VirtualNodesOptions extends NodeContext {
 }
 
 export class VirtualNodes {
-  /** The client ports, once they are open. */
+  /** The servers that listen on the nodes' client ports. This is undefined until the ports are open. */
   servers: VirtualServers | undefined;
   readonly #options: VirtualNodesOptions;
   #nodes: readonly VirtualNode[];
@@ -87,14 +87,14 @@ export class VirtualNodes {
   #createMembers(): MembershipManager {
     const { clock, clients, getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
-    const ifSameRun = <T>(callback: () => T): T => {
+    const callInSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
       return callback();
     };
     const members: MembershipManager = new MembershipManager({
-      startNode: () => ifSameRun(() => this.#startNode()),
-      discardNode: (id, keepData) => ifSameRun(() => this.#discardNode(id, keepData)),
-      createClient: (timeoutMs) => ifSameRun(() => clients.open({ timeoutMs }, true)),
+      startNode: () => callInSameRun(() => this.#startNode()),
+      discardNode: (id, keepData) => callInSameRun(() => this.#discardNode(id, keepData)),
+      createClient: (timeoutMs) => callInSameRun(() => clients.open({ timeoutMs }, true)),
       getViewConfigIndex,
       clock,
       logAction,

@@ -24,7 +24,7 @@ import { DISK_STATES, type RunSettings, createLinkQuality, buildSchedulerOptions
 const CATCH_UP_MS = 1000;
 /** A query that reads nothing, and only serves to wake a quiesced node. */
 const WAKE_UP_QUERY: Request = { kind: 'query', query: { kind: 'get', key: '' } };
-/** The longest slice of work before the event loop gets control again. */
+/** A replay yields to the event loop after this much real time. */
 const SLICE_MS = 10;
 
 interface RunOptions {
@@ -98,7 +98,7 @@ export class VirtualRun {
   }
 
   /**
-   * Whether a node that the leader can reach has committed writes left to apply. It is always false once `CATCH_UP_MS` have
+   * Whether a follower that the leader can reach still has committed entries to apply. It is always false once `CATCH_UP_MS` has
    * passed since the last action.
    */
   get isCatchingUp(): boolean {
@@ -145,7 +145,7 @@ export class VirtualRun {
    */
   perform(action: VirtualAction): void {
     if (this.#isReplaying) throw new OxideError('paused', 'The run is being replayed: wait a moment');
-    this.#recordAndPerform(action);
+    this.#recordAndExecute(action);
     if (this.#recorder !== undefined) this.#options.afterTracedAction?.();
   }
 
@@ -176,7 +176,7 @@ export class VirtualRun {
         const { action } = recordedAction;
         if (!this.#canPerform(action))
           throw new OxideError('bad_request', `"${action.kind}" cannot be done in this run`);
-        this.#recordAndPerform(action);
+        this.#recordAndExecute(action);
       }
       await this.#advanceTo(position);
     } finally {
@@ -190,12 +190,12 @@ export class VirtualRun {
     this.#isClosed = true;
   }
 
-  #recordAndPerform(action: VirtualAction): void {
+  #recordAndExecute(action: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
     if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, action });
     this.#lastActionMs = this.#scheduler.nowMs;
     this.#options.beforeAction(action);
-    this.#perform(action);
+    this.#execute(action);
     this.#recorder?.recordAction(action);
     const { quiesceAfterMs = 0 } = this.#options.settings;
     // No node quiesces before its first turn.
@@ -266,7 +266,7 @@ export class VirtualRun {
     return network;
   }
 
-  #perform(action: VirtualAction): void {
+  #execute(action: VirtualAction): void {
     const scheduler = this.#scheduler;
     switch (action.kind) {
       case 'add':
@@ -308,10 +308,10 @@ export class VirtualRun {
         this.#networkFaults.link(action.from, action.to, action.faults);
         return this.#applyFaults();
       case 'message':
-        return this.#performMessageAction(action.action, action.selector);
+        return this.#executeMessageAction(action.action, action.selector);
       case 'disk':
         if (action.disk === 'healthy') scheduler.healDisk(action.node);
-        else scheduler.setDisk(action.node, DISK_STATES[action.disk]);
+        else scheduler.setDiskFaults(action.node, DISK_STATES[action.disk]);
         return this.#options.logAction(
           action.node,
           { kind: 'disk', disk: action.disk },
@@ -340,7 +340,7 @@ export class VirtualRun {
     const scheduler = this.#scheduler;
     const node = scheduler.node(id);
     node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
-    // With a faster clock, the node's next turn is due earlier.
+    // If the clock is now faster, the node's next turn is due earlier. `resume()` reschedules that turn.
     if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
     this.#options.logAction(id, { kind: 'clock', clock }, HARDWARE_ACTION_TEXTS.clock[clock]);
   }
@@ -371,7 +371,7 @@ export class VirtualRun {
     );
   }
 
-  #performMessageAction(action: MessageAction, selector: Selector): void {
+  #executeMessageAction(action: MessageAction, selector: Selector): void {
     const { messages } = this.scheduler;
     const filter = createMessageFilter(selector);
     switch (action) {

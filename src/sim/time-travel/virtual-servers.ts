@@ -1,4 +1,7 @@
-/** The client ports of a cluster in virtual time. Their servers run in this thread, since requests are events of the run. */
+/**
+ * The servers on the client ports of a cluster in virtual time. They run on the simulator's thread, because each request must be
+ * recorded as an action of the run.
+ */
 import { defined } from '../../lib/assert.ts';
 import type { NodeSummary, NodeService, NodeStatus } from '../../net/protocol.ts';
 import { NodeServer } from '../../server/node-server.ts';
@@ -16,7 +19,7 @@ const NODE_CRASHED_MESSAGE = 'The node crashed before it answered: the request m
 interface VirtualServersOptions {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
-  /** The name of the cluster, which clients compare. */
+  /** The name of the cluster. Clients use it to check that all nodes belong to the same cluster. */
   readonly cluster: string;
   /** Returns undefined while the node is down. */
   readonly getNodeSummary: (id: number) => NodeSummary | undefined;
@@ -46,7 +49,7 @@ export class VirtualServers {
     const servers = new VirtualServers(ports, options);
     try {
       for (const id of nodes) await servers.#listen(id);
-      // Frees the ports of nodes that were removed earlier.
+      // Release the ports that are still reserved. They belong to the ids of nodes that were removed earlier.
       ports.close();
     } catch (error) {
       await servers.close();

@@ -1,4 +1,4 @@
-/** Virtual time under the user's control: stopped, in single steps, or at a chosen speed. */
+/** The virtual clock. The user can stop it, advance it in single steps, or run it at a chosen speed. */
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { at, unreachable } from '../../lib/assert.ts';
@@ -12,37 +12,40 @@ const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
 /**
- * An instant run (see `VirtualClusterOptions.isInstant`) ticks less often to save CPU. It has no screen to update, and its
- * requests do not wait for a tick.
+ * The tick interval of an instant run, which is a run without simulated latency (see `VirtualClusterOptions.isInstant`). The
+ * interval is longer to save CPU: there is no screen to update, and requests do not wait for a tick.
  */
 const INSTANT_TICK_MS = 100;
-/** The longest slice of work before the event loop can handle key presses again. */
+/** After this much real time, the simulation yields to the event loop, so that key presses are handled. */
 const SLICE_MS = 10;
-/** After the process was suspended, virtual time catches up by at most this much. An instant run catches up completely. */
+/**
+ * If the process was suspended, virtual time makes up for at most this much of the missed real time. The limit does not apply to
+ * an instant run.
+ */
 const LAG_MS_MAX = 100;
 /** A single step by the user ends after this much virtual time if nothing happens. */
 const STEP_MS_MAX = 1000;
 /** If virtual time is behind by less than this much real time, the difference is treated as a rounding error. */
 const REMAINDER_MS_MIN = 0.001;
 
-/** A timer with a shorter interval than this means that a client is waiting for a response. */
+/** Clients use timers with a shorter interval than this only while they wait for a response. */
 const AWAITED_INTERVAL_MS = 100;
 
 /** This margin is smaller than the time between any two events. */
 const EPSILON_MS = 1e-6;
 
 /**
- * Events that are at most this far in the future count as due now, because a node with more work schedules its next turn with the
- * shortest possible timer.
+ * Events that are at most this far in the future count as due now. This includes the next turn of a node that has work left,
+ * which the node schedules with the shortest possible timer.
  */
 const DUE_TOLERANCE_MS = 2 * TIMER_MS_MIN;
-/** If a node always has more work, the event loop gets control again after this many turns. */
+/** The maximum number of due turns that run in a row, so that a busy node cannot block the event loop. */
 const DUE_TURNS_MAX = 100;
 
 interface PeriodicTimer {
   readonly callback: () => void;
   readonly intervalMs: number;
-  /** Whether a client waits for this timer, in which case stopped time advances by itself. */
+  /** Whether a client waits for this timer. If so, the stopped clock advances automatically. */
   readonly isAwaited: boolean;
 }
 
@@ -59,8 +62,8 @@ export async function yieldToEventLoop(): Promise<void> {
 /** Drives the scheduler of a run. Time is stopped at first. The instance owns a real timer until {@link close} is called. */
 export class VirtualTime implements Clock {
   readonly #run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
-  readonly #onChange: (isQuiet: boolean) => void;
-  readonly #isAwaited: (() => boolean) | undefined;
+  readonly #onChange: (wasStepIdle: boolean) => void;
+  readonly #shouldAutoAdvance: (() => boolean) | undefined;
   readonly #isInstant: boolean;
   /** The requests of external clients that wait for {@link #admitRequests}. */
   readonly #queuedRequests: (() => void)[] = [];
@@ -73,8 +76,11 @@ export class VirtualTime implements Clock {
   #advancedToRealMs = 0;
   #stepDeadlineMs = 0;
   #isStepDone = false;
-  #hasRunClientCode = false;
-  /** Maps each pending task outside the run to a virtual time. The clock must not reach that time before the task is done. */
+  /** Whether the current advance must stop and yield to the event loop, so that pending promises can continue. */
+  #shouldYield = false;
+  /**
+   * Maps each pending task of {@link blockUntilDone} to the virtual time that the clock must not reach before the task is done.
+   */
   readonly #blockingTasks: Map<Promise<unknown>, number> = new Map();
   /** The set keeps the timers in the order of their creation. */
   readonly #periodicTimers: Set<PeriodicTimer> = new Set();
@@ -82,23 +88,24 @@ export class VirtualTime implements Clock {
   readonly #deferredCallbacks: (() => void)[] = [];
 
   /**
-   * @param options.onChange called when time starts, stops or changes its speed; `isQuiet` is true if a step found no event
-   * @param options.isAwaited if given, stopped time advances by itself while a client waits for a response or this function
-   * returns true
-   * @param options.isInstant see `VirtualClusterOptions`; requires `isAwaited`
+   * @param options.onChange called when time starts, stops or changes its speed; `wasStepIdle` is true if nothing happened during
+   * a step
+   * @param options.shouldAutoAdvance if given, the stopped clock advances automatically while this function returns true, or
+   * while a client waits for a timer
+   * @param options.isInstant see `VirtualClusterOptions`; requires `shouldAutoAdvance`
    */
   constructor(options: {
     readonly run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
-    readonly onChange: (isQuiet: boolean) => void;
-    readonly isAwaited?: (() => boolean) | undefined;
+    readonly onChange: (wasStepIdle: boolean) => void;
+    readonly shouldAutoAdvance?: (() => boolean) | undefined;
     readonly isInstant?: boolean | undefined;
   }) {
     this.#run = options.run;
     this.#onChange = options.onChange;
-    this.#isAwaited = options.isAwaited;
+    this.#shouldAutoAdvance = options.shouldAutoAdvance;
     this.#isInstant = options.isInstant === true;
     this.#tickTimer = setInterval(() => this.#advance(), this.#isInstant ? INSTANT_TICK_MS : TICK_MS);
-    if (options.isAwaited !== undefined) this.#tickTimer.unref();
+    if (options.shouldAutoAdvance !== undefined) this.#tickTimer.unref();
   }
 
   get isRunning(): boolean {
@@ -107,7 +114,7 @@ export class VirtualTime implements Clock {
 
   /** Whether a request that is sent now can get a response. */
   get canRespond(): boolean {
-    return this.isRunning || this.#isAwaited !== undefined;
+    return this.isRunning || this.#shouldAutoAdvance !== undefined;
   }
 
   /** The chosen speed, as a multiple of real time. */
@@ -119,7 +126,10 @@ export class VirtualTime implements Clock {
     return this.#scheduler.nowMs;
   }
 
-  /** The callback runs even while time is stopped, so that a request is recorded before the next command. */
+  /**
+   * Runs the callback in a microtask, or after the replay if one is in progress. It runs even while time is stopped, so that a
+   * client's request is recorded before the user's next command.
+   */
   runSoon(callback: () => void): void {
     queueMicrotask(() => {
       if (this.#run.isReplaying) this.#deferredCallbacks.push(callback);
@@ -136,7 +146,7 @@ export class VirtualTime implements Clock {
     this.#periodicTimers.add(timer);
     // During a replay the timer is not scheduled yet; {@link attachToNewScheduler} does that when the replay ends.
     if (!this.#run.isReplaying) this.#scheduleTimer(timer, this.#lagMs);
-    this.advanceWhileAwaited();
+    this.scheduleAutoAdvance();
     return () => void this.#periodicTimers.delete(timer);
   }
 
@@ -147,7 +157,7 @@ export class VirtualTime implements Clock {
   admitRequest(send: () => void): void {
     if (!this.#isInstant && this.#mode !== 'untilDone') return send();
     this.#queuedRequests.push(send);
-    this.advanceWhileAwaited();
+    this.scheduleAutoAdvance();
   }
 
   /** Stops time and registers all timers with the new scheduler. It must be called after a replay. */
@@ -160,7 +170,7 @@ export class VirtualTime implements Clock {
 
   /** Runs client code, and then interrupts the advance of time so that the client's promises can continue. */
   runClientCode(callback: () => void): void {
-    this.#hasRunClientCode = true;
+    this.#shouldYield = true;
     callback();
   }
 
@@ -177,13 +187,13 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * Must be called when something has changed, which may end a step. `isEvent` is true if the change is more than an ordinary
-   * turn.
+   * Must be called after each change in the cluster, because the change may complete the user's single step. `isEvent` is true
+   * for a change that ends an `untilEvent` step, such as a new term or a commit.
    */
   reportChange(isEvent: boolean): void {
     this.#isStepDone ||= this.#mode === 'untilTurn' || (this.#mode === 'untilEvent' && isEvent);
     // Time must pause so that `runFor` can call `isDone` after this change.
-    this.#hasRunClientCode ||= this.#mode === 'untilDone';
+    this.#shouldYield ||= this.#mode === 'untilDone';
   }
 
   /** See `TimeControl.runFor`. */
@@ -204,7 +214,7 @@ export class VirtualTime implements Clock {
     }
     if (this.#mode === 'untilDone') this.control(wasRunning ? 'run' : 'stop');
     this.runSoon(() => this.#admitRequests());
-    this.advanceWhileAwaited();
+    this.scheduleAutoAdvance();
     return isGoalReached;
   }
 
@@ -242,23 +252,23 @@ export class VirtualTime implements Clock {
     clearInterval(this.#tickTimer);
   }
 
-  /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
-  advanceWhileAwaited(): void {
-    const isAwaited = this.#isAwaited;
-    if (isAwaited === undefined || this.#isAutoAdvanceScheduled) return;
+  /** Makes the stopped clock advance for as long as a client waits. Does nothing without the option `shouldAutoAdvance`. */
+  scheduleAutoAdvance(): void {
+    const shouldAutoAdvance = this.#shouldAutoAdvance;
+    if (shouldAutoAdvance === undefined || this.#isAutoAdvanceScheduled) return;
     this.#isAutoAdvanceScheduled = true;
     setImmediate(() => {
       this.#isAutoAdvanceScheduled = false;
-      if (this.#isInstant && this.#mode !== 'untilDone' && this.#serveRequests()) return this.advanceWhileAwaited();
+      if (this.#isInstant && this.#mode !== 'untilDone' && this.#serveRequests()) return this.scheduleAutoAdvance();
       if (this.#mode !== 'stopped') return;
       const hasAwaitedTimer = [...this.#periodicTimers].some((timer) => timer.isAwaited);
-      if (!hasAwaitedTimer && !isAwaited()) return;
+      if (!hasAwaitedTimer && !shouldAutoAdvance()) return;
       this.#advanceTo(
         this.nowMs() + AWAITED_INTERVAL_MS,
         performance.now() + SLICE_MS,
-        () => !hasAwaitedTimer && !isAwaited(),
+        () => !hasAwaitedTimer && !shouldAutoAdvance(),
       );
-      this.advanceWhileAwaited();
+      this.scheduleAutoAdvance();
     });
   }
 
@@ -284,8 +294,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * How far an instant run is behind real time between two ticks. A wait that begins now is extended by this lag, so that it is
-   * not too short.
+   * How far the clock of an instant run is behind real time, which it catches up with at the next tick. A timer that starts now
+   * is extended by this lag, so that it does not fire early.
    */
   get #lagMs(): number {
     return this.#isInstant && this.#mode === 'running' ? performance.now() - this.#advancedToRealMs : 0;
@@ -303,7 +313,7 @@ export class VirtualTime implements Clock {
       this.runClientCode(callback);
       this.#scheduleTimer(timer);
     };
-    this.#scheduler.setAlarm(lagMs + intervalMs, fire, isStopped);
+    this.#scheduler.setExternalTimer(lagMs + intervalMs, fire, isStopped);
   }
 
   /** Begins a step, which lasts until {@link reportChange} reports a turn or an event. */
@@ -338,21 +348,21 @@ export class VirtualTime implements Clock {
     const untilMs =
       this.nowMs() + speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, realNowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#limitMs), sliceEndMs, () => false);
-    // Client code or the end of the slice may have stopped the clock early. The remaining time is then due at once.
+    // Client code or the end of the time slice may have interrupted the advance. In that case, the rest is scheduled right away.
     const remainingMs = Math.max(0, untilMs - this.nowMs()) / speed;
     this.#advancedToRealMs = realNowMs - remainingMs;
-    if (remainingMs > REMAINDER_MS_MIN || this.#hasRunClientCode) this.#scheduleAdvance();
+    if (remainingMs > REMAINDER_MS_MIN || this.#shouldYield) this.#scheduleAdvance();
   }
 
   #continueStep(sliceEndMs: number): void {
     this.#advanceTo(Math.min(this.#stepDeadlineMs, this.#limitMs), sliceEndMs, () => this.#isStepDone);
-    const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepDeadlineMs;
-    if (!this.#isStepDone && !isQuiet) {
+    const wasStepIdle = !this.#isStepDone && this.nowMs() >= this.#stepDeadlineMs;
+    if (!this.#isStepDone && !wasStepIdle) {
       this.#scheduleAdvance();
       return;
     }
     this.#mode = 'stopped';
-    this.#onChange(isQuiet);
+    this.#onChange(wasStepIdle);
   }
 
   /** The virtual time beyond which the clock must not advance. */
@@ -362,7 +372,7 @@ export class VirtualTime implements Clock {
   }
 
   #advanceTo(untilMs: number, sliceEndMs: number, isDone: () => boolean): void {
-    this.#hasRunClientCode = false;
-    this.#scheduler.run(untilMs, () => isDone() || this.#hasRunClientCode || performance.now() > sliceEndMs);
+    this.#shouldYield = false;
+    this.#scheduler.run(untilMs, () => isDone() || this.#shouldYield || performance.now() > sliceEndMs);
   }
 }

@@ -1,7 +1,7 @@
 /** Tests the visible window of the keyspace panel, on real and simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { KeyspaceWindowReader, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
-import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
@@ -24,7 +24,7 @@ function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[
 }
 
 async function readView(
-  cluster: ShownCluster,
+  cluster: InteractiveCluster,
   window: Partial<KeyspaceWindow> = {},
   keyspace = new KeyspaceWindowReader(cluster),
 ): Promise<KeyspaceView> {
@@ -32,7 +32,7 @@ async function readView(
   return keyspace.current;
 }
 
-async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
+async function readRows(cluster: InteractiveCluster): Promise<readonly string[]> {
   return formatRows(await readView(cluster));
 }
 

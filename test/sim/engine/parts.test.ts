@@ -135,7 +135,7 @@ describe('Network', () => {
 
   test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
     const net = createNetwork({ framesMax: 3 });
-    net.clog(1, 2, 500);
+    net.delayUntil(1, 2, 500);
     const arrivalsByFrame = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
     expect(arrivalsByFrame.map((arrivals) => arrivals.length)).toEqual([1, 1, 1, 0, 0]);
     for (const arrival of arrivalsByFrame.flat()) expect(arrival.atMs).toBeGreaterThanOrEqual(500);
@@ -225,7 +225,7 @@ describe('RunHash', () => {
 describe('a sync that reports success without writing', () => {
   test.each([true, false])('loses its data in a power cut (sync skipped: %s)', (isSyncSkipped) => {
     const fs = new CrashFileSystem();
-    if (isSyncSkipped) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'lie' } : undefined);
+    if (isSyncSkipped) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'ignoreSync' } : undefined);
     const file = fs.open('a', 'create');
     file.write(new Uint8Array([1, 2, 3]), 0);
     file.sync();

@@ -7,17 +7,17 @@ import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import type { Envelope, Request } from '../../../src/net/protocol.ts';
 import {
-  type DiskState,
+  type DiskFaultSettings,
   HEALTHY_DISK,
   type HostCall,
   type HostResult,
-  type NodePlan,
+  type SimNodeSettings,
 } from '../../../src/sim/engine/host.ts';
 import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { SimNode } from '../../../src/sim/engine/sim-node.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-const PLAN: NodePlan = {
+const PLAN: SimNodeSettings = {
   id: 1,
   voters: [1],
   seed: 'test',
@@ -38,12 +38,12 @@ type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
 /** A node together with its clock. */
 class NodeDriver {
   readonly #node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
-  readonly #plan: NodePlan;
+  readonly #plan: SimNodeSettings;
   #nowMs = 0;
   #bootId = 0;
   #nextId = 1;
 
-  constructor(plan: Partial<NodePlan> = {}) {
+  constructor(plan: Partial<SimNodeSettings> = {}) {
     this.#plan = { ...PLAN, ...plan };
   }
 
@@ -80,7 +80,7 @@ class NodeDriver {
     expect(expectUp(this.runTurn()).observation.raft.role).toBe('leader');
   }
 
-  setDiskState(state: Partial<DiskState>): void {
+  setDiskState(state: Partial<DiskFaultSettings>): void {
     this.#node.call({ kind: 'disk', state: { ...HEALTHY_DISK, ...state } });
   }
 

@@ -2,10 +2,10 @@
 import { describe, expect, test } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
-import { createNodeRunner } from '../../../src/sim/fuzz/simulation.ts';
+import { createSeedRunner } from '../../../src/sim/fuzz/simulation.ts';
 
 function runSeed(seed: number, omit: readonly number[] = []): RunResult {
-  return createNodeRunner('full')({ seed, omit: new Set(omit) }, mutantRegistry);
+  return createSeedRunner('full')({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
 /** This seed gives a short run with many kinds of faults. */
@@ -21,7 +21,7 @@ describe('a run', () => {
 
   test('has the same result with and without a trace', () => {
     const lines: string[] = [];
-    const traced = createNodeRunner('full')({ seed: SEED, trace: (line) => void lines.push(line) }, mutantRegistry);
+    const traced = createSeedRunner('full')({ seed: SEED, trace: (line) => void lines.push(line) }, mutantRegistry);
     expect(traced).toEqual(baseline);
     expect(lines.length).toBeGreaterThan(100);
   });
@@ -40,13 +40,13 @@ describe('a run', () => {
 describe('a run detects nodes that', () => {
   test.each(['truncates-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
     const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
-      (seed) => createNodeRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
+      (seed) => createSeedRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
     );
     expect(hasFailed).toBe(true);
   });
 
   test('break a rule, and reports the faults that led to the violation', () => {
-    const { failure } = createNodeRunner('full')({ seed: 1, broken: 'commits-one-short' }, mutantRegistry);
+    const { failure } = createSeedRunner('full')({ seed: 1, broken: 'commits-one-short' }, mutantRegistry);
     expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));

@@ -1,7 +1,7 @@
 /** Tests adding up the totals of many runs. */
 import { describe, expect, it } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
-import { NO_TOTALS, addTotals, createTotals } from '../../../src/sim/fuzz/totals.ts';
+import { EMPTY_TOTALS, addTotals, createTotals } from '../../../src/sim/fuzz/totals.ts';
 
 function createRunResult(seed: number, invariant?: string): RunResult {
   const report = {
@@ -26,7 +26,7 @@ describe('addTotals()', () => {
       createTotals(createRunResult(2, 'election safety'), true),
       createTotals(createRunResult(3, 'one vote per term'), false),
     ];
-    const sum = addTotals(addTotals(addTotals(NO_TOTALS, a), b), c);
+    const sum = addTotals(addTotals(addTotals(EMPTY_TOTALS, a), b), c);
     expect(addTotals(c, addTotals(b, a))).toEqual({ ...sum, faults: sum.faults, paths: sum.paths });
     expect(sum).toMatchObject({
       seeds: 3,
@@ -47,7 +47,7 @@ describe('addTotals()', () => {
   });
 
   it('keeps a bounded number of failures', () => {
-    let sum = NO_TOTALS;
+    let sum = EMPTY_TOTALS;
     for (let seed = 1; seed <= 300; seed++)
       sum = addTotals(sum, createTotals(createRunResult(seed, 'election safety'), false));
     expect(sum.seeds).toBe(300);

@@ -23,10 +23,10 @@ async function holdLockBriefly({ name, client }: ProcessContext, ttlMs: number, 
   if ((await client.getText('lock')) === name) await client.delete('lock');
 }
 
-async function runWithFault(body: TestBody, single?: SingleFault): Promise<RunResult> {
+async function runWithFault(body: TestBody, singleFault?: SingleFault): Promise<RunResult> {
   const restoreGlobals = simulateGlobals(globalThis);
   try {
-    const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
+    const faults = singleFault === undefined ? { kind: 'none' as const } : { kind: 'single' as const, singleFault };
     return await runOnce({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
   } finally {
     restoreGlobals();
@@ -48,10 +48,10 @@ test.each([1000, 90_000])(
     expect(takeovers).toEqual([]);
     const takeoverFaults = new Set<string>();
     for (const single of listSingleFaults(faultlessRun.log, faultlessRun.processes)) {
-      if (single.process !== 'anna' || single.fault === 'isolate') continue;
+      if (single.processName !== 'anna' || single.faultKind === 'isolate') continue;
       const { hasActiveFault } = await runWithFault(body, single);
       expect(hasActiveFault).toBe(false);
-      if (takeovers.includes('anna to ben')) takeoverFaults.add(single.fault);
+      if (takeovers.includes('anna to ben')) takeoverFaults.add(single.faultKind);
     }
     expect([...takeoverFaults].toSorted()).toEqual(['crash', 'freeze']);
   },

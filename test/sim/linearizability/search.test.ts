@@ -8,7 +8,7 @@ import { Random } from '../../../src/lib/random.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { type InitialState, compileHistory } from '../../../src/sim/linearizability/moves.ts';
 import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
-import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
+import { FailedStateCache } from '../../../src/sim/linearizability/search-state.ts';
 import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { scaleIterations } from '../../support/iterations.ts';
@@ -145,7 +145,7 @@ function checkCandidates(candidates: readonly CandidateOperation[], initialState
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
   // A configuration is a state of the search: the operations that are linearized so far, and the resulting values of the keys.
   const values = Int32Array.of(1, 2);
-  const cache = new FailedConfigurations(values, 4);
+  const cache = new FailedStateCache(values, 4);
   cache.setLinearized(3, true);
   cache.add(7, [0, 1], [3]);
   expect(cache.has(7, [0, 1])).toBe(true);

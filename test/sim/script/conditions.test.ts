@@ -1,13 +1,13 @@
 /** Tests the conditions that scripts and lessons can expect of a cluster. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-function findMismatch(text: string, view: ShownView, requestStatus?: 'ok' | 'waiting'): string | undefined {
+function findMismatch(text: string, view: ClusterViewWithTime, requestStatus?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
   if (condition === undefined) throw new Error(`Not a condition: ${text}`);
   const history = { responseCount: 0, violation: undefined, uncheckableKeys: [] };

@@ -3,14 +3,14 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 import { LONG } from '../../support/long.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });
 
-function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: string) => Promise<string> } {
+function openExecutor(cluster: InteractiveCluster): { executor: Executor; run: (line: string) => Promise<string> } {
   const executor = new Executor(cluster);
   onTestFinished(() => executor.close());
   const run = async (line: string): Promise<string> => {

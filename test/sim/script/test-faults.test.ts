@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 import { makeLongWhere } from '../../support/long.ts';
@@ -11,13 +11,13 @@ import { makeLongWhere } from '../../support/long.ts';
 /** The gRPC status code `Unavailable`. */
 const UNAVAILABLE = 14;
 
-let store: TestStore;
+let store: TestServer;
 let client: GrpcClient;
 let port: number;
 const cleanups: (() => void)[] = [];
 
 beforeAll(async () => {
-  store = await TestStore.start({
+  store = await TestServer.start({
     nodes: 3,
     seed: 1,
     isStopped: true,

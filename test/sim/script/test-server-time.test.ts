@@ -1,18 +1,18 @@
 /** Tests the clock of the test server, and the leases that depend on it. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 
 const KV = '/etcdserverpb.KV';
 const LEASE = '/etcdserverpb.Lease';
 
-let store: TestStore;
+let store: TestServer;
 let client: GrpcClient;
 
 beforeAll(async () => {
-  store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
 });
 afterAll(() => store.stop());
 beforeEach(async () => {

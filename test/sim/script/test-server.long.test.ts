@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 import { installPackage } from '../../support/npm-packages.ts';
 
@@ -77,7 +77,7 @@ const SUITE: Suite = {
 
 /** Runs the suite and returns the revision after each test. */
 async function runSuite(): Promise<readonly string[]> {
-  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const hosts = store.addresses;
   const run = async (script: string): Promise<void> => {
     const response = await fetch(`http://${hosts[0]}/do`, { method: 'POST', body: script });
@@ -102,7 +102,7 @@ test('an etcd test suite with leases, elections and partitions needs no sleep, a
 }, 120_000);
 
 test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock of the store does not run ahead of real time', async () => {
-  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   const [realStartMs, storeStartMs] = [performance.now(), store.cluster.time.nowMs()];
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
@@ -121,7 +121,7 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
 }, 120_000);
 
 test('the history survives many writes, large values and full disks, until it reaches its size limit', async () => {
-  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {
     client.close();
@@ -146,7 +146,7 @@ test('the history survives many writes, large values and full disks, until it re
 }, 120_000);
 
 test('no call ends with `DeadlineExceeded` before its deadline, because the Go client would then retry it', async () => {
-  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {
     client.close();

@@ -1,19 +1,19 @@
 /** Tests that etcd clients work with the test server, and that commands control its time and faults. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { findBlocks } from '../../support/readme.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 
 const KV = '/etcdserverpb.KV';
 
-let store: TestStore;
+let store: TestServer;
 let clients: GrpcClient[];
 
 beforeEach(async () => {
   clients = [];
-  store = await TestStore.start({
+  store = await TestServer.start({
     nodes: 3,
     seed: 1,
     isStopped: true,
@@ -25,7 +25,7 @@ afterEach(async () => {
   await store.stop();
 });
 
-function connectTo(targetStore: TestStore = store): GrpcClient {
+function connectTo(targetStore: TestServer = store): GrpcClient {
   const client = new GrpcClient(Number(at(targetStore.addresses, 0).split(':')[1]));
   clients.push(client);
   return client;
@@ -69,7 +69,7 @@ test('time stays stopped while a watch waits, and the same requests give the sam
   await new Promise((resolve) => void setTimeout(resolve, 50));
   expect(store.cluster.time.nowMs()).toBe(beforeMs);
   const firstPut = await put(connectTo(), 'a');
-  const otherStore = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const otherStore = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = connectTo(otherStore);
   const secondPut = await put(client, 'a');
   expect(Object(at(firstPut.responses, 0)).header.revision).toBe(Object(at(secondPut.responses, 0)).header.revision);

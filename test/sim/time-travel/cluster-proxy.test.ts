@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { TestStore, type TestStoreOptions } from '../../../src/sim/script/test-server.ts';
+import { TestServer, type TestServerOptions } from '../../../src/sim/script/test-server.ts';
 import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 
@@ -13,9 +13,9 @@ const KEY = 'YQ==';
 /** With this gRPC metadata, etcd fails a call at once if there is no leader. */
 const NEEDS_LEADER = { hasleader: 'true' };
 
-async function startStore(options: Partial<TestStoreOptions> = {}) {
+async function startStore(options: Partial<TestServerOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
-  const store = await TestStore.start({ nodes: 3, seed: 1, isStopped: true, listen, ...options });
+  const store = await TestServer.start({ nodes: 3, seed: 1, isStopped: true, listen, ...options });
   const address = at(store.addresses, 0);
   const port = Number(address.split(':')[1]);
   const client = new GrpcClient(port);

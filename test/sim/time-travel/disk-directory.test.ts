@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
-import { DiskDirectory } from '../../../src/sim/time-travel/disk-directory.ts';
+import { DirectoryMirror } from '../../../src/sim/time-travel/disk-directory.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -84,7 +84,7 @@ function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File
 test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, with seed %i', (seed) => {
   const random = new Random(seed);
   const path = join(createTempDirectory(), 'node-1');
-  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
   let openFiles = new Map<string, File>();
@@ -97,13 +97,13 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
     expect(readRealFiles(path), `after step ${step}`).toEqual(readDurableFiles(disk.fs));
   }
   expect(readRealFiles(path).size).toBeGreaterThan(0);
-  const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   expect(readDurableFiles(reopenedDisk.fs)).toEqual(readRealFiles(path));
 });
 
 test('DiskDirectory empties a wiped directory, except for its lock', () => {
   const path = createTempDirectory();
-  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   writeFileSync(join(path, 'LOCK.1'), '');
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');

@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
-import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
 /** Returns a separate copy of the view, as if it came from another thread. */
-function createView(cluster: FakeCluster, atMs: number): ShownView {
+function createView(cluster: FakeCluster, atMs: number): ClusterViewWithTime {
   return { ...structuredClone(cluster.view()), atMs, time: TIME };
 }
 
@@ -22,7 +22,7 @@ function createPastViews(count: number, eventTimesMs: readonly number[]): PastVi
   for (let atMs = 0; atMs < count; atMs++)
     past.add(createView(cluster, atMs), {
       position: createPosition(atMs),
-      isEvent: eventTimesMs.includes(atMs),
+      hasImportantEvent: eventTimesMs.includes(atMs),
     });
   return past;
 }
@@ -66,7 +66,7 @@ describe('PastViews', () => {
     const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
-      past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: false });
+      past.add(createView(cluster, atMs), { position: createPosition(atMs), hasImportantEvent: false });
     past.stepBack('turn');
     const laterStatus = past.shownView?.nodes[0]?.status;
     past.stepBack('turn');

@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
 import type { VirtualAction } from '../../../src/sim/time-travel/api.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
@@ -55,7 +55,7 @@ function createRun(...actions: readonly VirtualAction[]): SharedRun {
   };
 }
 
-function listRunningNodes({ nodes }: ShownView): unknown {
+function listRunningNodes({ nodes }: ClusterViewWithTime): unknown {
   return nodes.filter(({ state }) => state === 'running');
 }
 

@@ -62,7 +62,7 @@ function runScenario(run: VirtualRun, firstStep = 0): readonly Position[] {
   const { scheduler } = run;
   const positions: Position[] = [run.position];
   for (let i = firstStep; i < 20; i++) {
-    scheduler.setAlarm(33.3, () => write(run, i + 1));
+    scheduler.setExternalTimer(33.3, () => write(run, i + 1));
     scheduler.run((i + 1) * 60 + 0.123);
     if (i === 8) run.perform({ kind: 'crash', node: scheduler.leader });
     if (i === 10) run.perform({ kind: 'isolate', node: scheduler.runningNodes[0]?.id ?? 0 });

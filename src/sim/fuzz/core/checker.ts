@@ -1,8 +1,8 @@
 /**
- * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that those
- * properties depend on. The checker observes all messages, writes and turns, across crashes. (In a turn, a core handles a batch
- * of inputs and produces one output.) The checker shares no code with the rules that it checks. The cost of a check depends only
- * on what has changed.
+ * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the Raft paper, and the invariants that
+ * those properties depend on. The checker observes all messages, writes and turns, across crashes. (In a turn, a core handles a
+ * batch of inputs and produces one output.) The checker shares no code with the Raft implementation. To stay fast, it examines
+ * only what has changed.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
@@ -18,7 +18,9 @@ import { fail } from '../violation.ts';
 /** No run has this many entries, so a term and an index can be encoded in one small integer. */
 const INDEX_LIMIT = 16_384;
 
-/** A log up to an index, with the term in which it was observed. */
+/**
+ * Identifies the entries of a log up to `index` by their hash. `term` is the node's current term at the time of the observation.
+ */
 interface LogPrefix {
   readonly term: Term;
   readonly index: LogIndex;
@@ -32,7 +34,7 @@ interface ObservedNode {
   /** For a leader, its term and the end of its log. */
   leaderLog: LogPrefix | undefined;
   /** For a leader, the match index of each peer, with the index at which that peer joined the cluster. */
-  readonly matches: Map<NodeId, { readonly match: LogIndex; readonly addedAtIndex: LogIndex }>;
+  readonly matchIndexes: Map<NodeId, { readonly match: LogIndex; readonly addedAtIndex: LogIndex }>;
   durableTerm: Term;
   /**
    * The log prefix that the node last acknowledged. The node's disk must keep that prefix while the node follows the same leader.
@@ -54,11 +56,11 @@ export class CoreChecker {
   readonly #nodes: readonly Replica[];
   readonly #observedNodes: readonly ObservedNode[];
   readonly #elections: ElectionChecker = new ElectionChecker();
-  /** For each position (index and term) that any log ever had, the hash of the log up to that position. */
+  /** Maps each log position (index and term) that has occurred in any log to the hash of the log up to that position. */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
   readonly #committedEntries: CommittedEntry[] = [{ hash: 0, term: 0, proposalId: 0, commitTerm: 0 }];
-  /** The configuration of the leader that committed last. A majority of this configuration has all committed entries. */
+  /** The configuration of the leader that most recently committed entries. A majority of its voters has all committed entries. */
   #config: Config;
 
   constructor(nodes: readonly Replica[]) {
@@ -68,7 +70,7 @@ export class CoreChecker {
       bootId: 0,
       status: undefined,
       leaderLog: undefined,
-      matches: new Map(),
+      matchIndexes: new Map(),
       durableTerm: 0,
       ackedLog: undefined,
     }));
@@ -79,21 +81,26 @@ export class CoreChecker {
   }
 
   /** The index and hash of the last committed entry. */
-  get committedEnd(): { readonly index: LogIndex; readonly hash: number } {
+  get lastCommitted(): { readonly index: LogIndex; readonly hash: number } {
     return { index: this.committedIndex, hash: at(this.#committedEntries, this.committedIndex).hash };
   }
 
-  /** Records that a node has a new disk. The votes and acknowledgements of the old disk no longer bind it. */
+  /**
+   * Records that a node has a new disk. The checker forgets the term and the acknowledgements that the old disk had to preserve.
+   */
   recordWipe(node: Replica): void {
     Object.assign(this.#getObserved(node), { durableTerm: 0, ackedLog: undefined });
   }
 
-  /** Returns the proposal committed at `index`, 0 if the entry is not a proposal, or undefined if `index` is not committed. */
+  /**
+   * Returns the id of the proposal that is committed at `index`. Returns 0 if that entry is not a proposal, and undefined if
+   * `index` is not committed.
+   */
   getProposalId(index: LogIndex): number | undefined {
     return this.#committedEntries[index]?.proposalId;
   }
 
-  /** Whether the log up to `index`, with this hash, is committed. */
+  /** Whether `index` is committed, and the committed log up to that index has the given hash. */
   isCommitted(index: LogIndex, hash: number | undefined): boolean {
     return hash !== undefined && this.#committedEntries[index]?.hash === hash;
   }
@@ -116,7 +123,8 @@ export class CoreChecker {
 
   /**
    * Checks a node that has won an election. No other node may lead the term (Election Safety), and the winner's log must have all
-   * entries committed in earlier terms (Leader Completeness). A node may win late, when later terms have begun.
+   * entries committed in earlier terms (Leader Completeness). Entries committed in later terms are not required, because delayed
+   * votes can elect a node after later terms have begun.
    */
   checkWinner(node: Replica, term: Term): void {
     const { hardState } = node.disk;
@@ -141,7 +149,10 @@ export class CoreChecker {
       const knownHash = this.#hashes.get(position);
       if (knownHash === undefined) this.#hashes.set(position, hash);
       else if (knownHash !== hash)
-        fail('log matching', `two logs up to ${index}@${term} differ, one of them on n${node.id}`);
+        fail(
+          'log matching',
+          `n${node.id} and another log both have entry ${index}@${term}, but differ up to that entry`,
+        );
       if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkConfigChange(node, index);
     }
     const { memoryLog } = node;
@@ -169,16 +180,16 @@ export class CoreChecker {
       this.#committedEntries.push({ hash, term: entry.term, proposalId, commitTerm });
       if (proposalId !== 0) onNewProposal(proposalId, i);
     }
-    this.#compareCommitted(node, index);
+    this.#checkMatchesCommittedLog(node, index);
     if (this.committedIndex === previousCommit) return;
     this.#config = node.effectiveConfig;
     this.#checkDurable();
-    this.#checkElectable();
+    this.#checkNoStaleNodeCanWin();
   }
 
   /** Checks that the entries that a core wants applied are committed, and the same on all nodes. */
   checkEntriesToApply(node: Replica, entries: readonly Entry[]): void {
-    for (const { index } of entries) this.#compareCommitted(node, index);
+    for (const { index } of entries) this.#checkMatchesCommittedLog(node, index);
   }
 
   /**
@@ -191,18 +202,21 @@ export class CoreChecker {
     node.appliedIndex = entry.index;
     node.stateHash = hashWithEntry(node.stateHash, entry);
     if (entry.kind === 'config') node.appliedConfig = defined(decodeConfig(entry.payload), 'a configuration');
-    this.#checkState(node);
+    this.#checkStateMachine(node);
   }
 
   /** Replaces the state machine of a node with a snapshot, and checks that the state does not move backwards. */
   installSnapshot(node: Replica, snapshot: ModelSnapshot): void {
     const { index } = snapshot.position;
     if (index < node.appliedIndex)
-      fail('monotonic state', `a snapshot puts n${node.id} back from ${node.appliedIndex} to ${index}`);
+      fail(
+        'monotonic state',
+        `a snapshot moves the applied index of n${node.id} back from ${node.appliedIndex} to ${index}`,
+      );
     node.appliedIndex = index;
     node.stateHash = snapshot.hash;
     node.appliedConfig = snapshot.config;
-    this.#checkState(node);
+    this.#checkStateMachine(node);
   }
 
   /**
@@ -224,11 +238,11 @@ export class CoreChecker {
     if (lastKeptIndex < this.committedIndex) this.#checkDurable();
     // A node must keep the entries that it has acknowledged for as long as it follows the same leader (§5.3).
     const { ackedLog } = observedNode;
-    if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isIncomplete) return;
+    if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isMissingLostEntries) return;
     if (log.hashAt(ackedLog.index) !== ackedLog.hash)
       fail(
         'durable before reply',
-        `n${node.id} has acknowledged ${ackedLog.index} in term ${hardState.term} and dropped it`,
+        `n${node.id} has acknowledged entry ${ackedLog.index} in term ${hardState.term}, but the entry is no longer on its disk`,
       );
   }
 
@@ -246,7 +260,7 @@ export class CoreChecker {
         `n${node.id} uses the configuration at index ${status.configIndex}, but the newest in its log is at ${configIndex}`,
       );
     if (last.index !== node.memoryLog.lastIndex && !node.hasDiskFailed)
-      fail('index order', `the writes of n${node.id} do not describe its log`);
+      fail('index order', `the last index of n${node.id} does not match the entries that it has written`);
     node.commitIndex = commit;
     const observedNode = this.#getObserved(node);
     if (observedNode.bootId === node.bootId && observedNode.status !== undefined)
@@ -270,17 +284,19 @@ export class CoreChecker {
     if (memoryLog.termAt(commit) !== term)
       fail(
         'configuration safety',
-        `n${node.id} changes members at ${index}, and has committed nothing of its term ${term}`,
+        `n${node.id} changes the membership at index ${index} before it has committed an entry of its term ${term}`,
       );
   }
 
-  #compareCommitted(node: Replica, index: LogIndex): void {
+  #checkMatchesCommittedLog(node: Replica, index: LogIndex): void {
     const committedHash = this.#committedEntries[index]?.hash;
     // A snapshot may have replaced the entry within the turn.
     if (index < node.memoryLog.baseIndex && committedHash !== undefined) return;
     if (committedHash !== undefined && committedHash === node.memoryLog.hashAt(index)) return;
     const reason =
-      committedHash === undefined ? 'which no leader has committed' : 'where another log was committed before';
+      committedHash === undefined
+        ? 'which no leader has committed'
+        : 'but different entries were already committed up to that index';
     fail('committed is immutable', `n${node.id} commits ${index}, ${reason}`);
   }
 
@@ -305,7 +321,7 @@ export class CoreChecker {
     if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
       fail(
         'durable before reply',
-        `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hardState.term}`,
+        `n${node.id} acknowledges entry ${match} in term ${term}, but its disk has last index ${log.lastIndex} and term ${hardState.term}`,
       );
     const leader = at(this.#nodes, message.to - 1);
     const leaderHash = leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
@@ -322,14 +338,14 @@ export class CoreChecker {
     const { memoryLog } = node;
     const { term } = status;
     const { leaderLog } = observedNode;
-    if (leaderLog?.term !== term) observedNode.matches.clear();
+    if (leaderLog?.term !== term) observedNode.matchIndexes.clear();
     else if (memoryLog.baseIndex <= leaderLog.index && memoryLog.hashAt(leaderLog.index) !== leaderLog.hash)
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
     observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
     for (const { id, match } of status.peers) {
-      // The match index of a member that was removed and added again restarts at 0.
+      // If a member is removed and added again, its match index is reset to 0.
       const addedAtIndex = memoryLog.config.since.get(id) ?? 0;
-      const lastObserved = observedNode.matches.get(id);
+      const lastObserved = observedNode.matchIndexes.get(id);
       const previousMatch =
         lastObserved === undefined || lastObserved.addedAtIndex !== addedAtIndex ? 0 : lastObserved.match;
       const { disk } = at(this.#nodes, id - 1);
@@ -338,7 +354,7 @@ export class CoreChecker {
       if (match < previousMatch && !disk.isDamaged)
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
       if (match === lastObserved?.match && addedAtIndex === lastObserved.addedAtIndex) continue;
-      observedNode.matches.set(id, { match, addedAtIndex });
+      observedNode.matchIndexes.set(id, { match, addedAtIndex });
       if (disk.hardState.term > term || match <= disk.log.baseIndex || addedAtIndex < disk.createdAtIndex) continue;
       const leaderHash = memoryLog.hashAt(match);
       if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash)
@@ -346,14 +362,14 @@ export class CoreChecker {
     }
   }
 
-  #checkState(node: Replica): void {
+  #checkStateMachine(node: Replica): void {
     const committedHash = this.#committedEntries[node.appliedIndex]?.hash;
     if (committedHash === undefined)
       fail('state machine safety', `n${node.id} applies ${node.appliedIndex}, which is not committed`);
     if (committedHash !== node.stateHash)
       fail(
         'state machine safety',
-        `n${node.id} has a state at ${node.appliedIndex} that differs from the committed one`,
+        `n${node.id} has applied up to index ${node.appliedIndex}, but its state does not match the committed log`,
       );
   }
 
@@ -362,26 +378,29 @@ export class CoreChecker {
     const index = this.committedIndex;
     const { hash } = at(this.#committedEntries, index);
     const hasEntry = (id: NodeId): boolean => {
-      const { log, isIncomplete } = at(this.#nodes, id - 1).disk;
-      return log.baseIndex > index || log.hashAt(index) === hash || isIncomplete;
+      const { log, isMissingLostEntries } = at(this.#nodes, id - 1).disk;
+      return log.baseIndex > index || log.hashAt(index) === hash || isMissingLostEntries;
     };
     if (isQuorum(this.#config, hasEntry)) return;
     const holders = this.#nodes.filter(({ id }) => hasEntry(id)).map(({ id }) => `n${id}`);
     fail(
       'committed is durable',
-      `entry ${index} is committed and on the disks of ${holders.join(' ')} only: ${describeConfig(this.#config)}`,
+      `entry ${index} is committed, but is durable only on ${holders.join(' ')}: ${describeConfig(this.#config)}`,
     );
   }
 
-  /** Checks that, with the current disks, no node without the last committed entry could win an election (§5.4.1, §5.4.2). */
-  #checkElectable(): void {
+  /**
+   * Checks that no node that lacks the last committed entry could win an election, given the logs that are now on the disks
+   * (§5.4.1, §5.4.2).
+   */
+  #checkNoStaleNodeCanWin(): void {
     const index = this.committedIndex;
     const { hash } = at(this.#committedEntries, index);
     for (const candidate of this.#nodes) {
-      const { log, isIncomplete } = candidate.disk;
-      if (log.baseIndex > index || log.hashAt(index) === hash || isIncomplete) continue;
+      const { log, isMissingLostEntries } = candidate.disk;
+      if (log.baseIndex > index || log.hashAt(index) === hash || isMissingLostEntries) continue;
       const wouldVote = (id: NodeId): boolean => {
-        const { log: voterLog, isIncomplete: abstains } = at(this.#nodes, id - 1).disk;
+        const { log: voterLog, isMissingLostEntries: abstains } = at(this.#nodes, id - 1).disk;
         if (abstains) return false;
         return (
           voterLog.lastTerm < log.lastTerm ||

@@ -5,23 +5,23 @@
 import { Random } from '../../../lib/random.ts';
 import type { Event } from '../../../raft/messages.ts';
 import type { Replica } from './replica.ts';
-import type { Watcher } from './observers.ts';
+import type { OutputObserver } from './observers.ts';
 import type { CoreCluster } from './core-cluster.ts';
 
 /** The maximum number of requests in a run, which keeps its log short. */
 const REQUESTS_MAX = 800;
 
-export class Clients implements Watcher {
+export class Clients implements OutputObserver {
   readonly #cluster: CoreCluster;
   readonly #newLeaderRandom: Random;
   #isSending = true;
 
   constructor(cluster: CoreCluster) {
     this.#cluster = cluster;
-    const { name, clientCount, newLeaderRequestChance } = cluster.plan;
+    const { seedPrefix, clientCount, newLeaderRequestChance } = cluster.plan;
     // The word "eager" is part of the seed. Changing it would change the run of every known seed.
-    this.#newLeaderRandom = new Random(`${name}/eager`);
-    for (let i = 1; i <= clientCount; i++) this.#requestLater(new Random(`${name}/client${i}`));
+    this.#newLeaderRandom = new Random(`${seedPrefix}/eager`);
+    for (let i = 1; i <= clientCount; i++) this.#scheduleNextRequest(new Random(`${seedPrefix}/client${i}`));
     if (newLeaderRequestChance > 0) cluster.watchers.add(this);
   }
 
@@ -31,7 +31,9 @@ export class Clients implements Watcher {
     this.#cluster.watchers.delete(this);
   }
 
-  /** Sometimes sends a request to a new leader right after its election. */
+  /**
+   * Sometimes sends a request to a new leader right after its election. Always returns false, because true would crash the node.
+   */
   onEvent(node: Replica, event: Event): boolean {
     if (event.kind !== 'role' || event.to !== 'leader') return false;
     const random = this.#newLeaderRandom;
@@ -43,20 +45,20 @@ export class Clients implements Watcher {
     return false;
   }
 
-  #requestLater(random: Random): void {
+  #scheduleNextRequest(random: Random): void {
     const { time, plan } = this.#cluster;
-    time.schedule(plan.thinkMs * 2 * random.fraction(), () => {
+    time.schedule(plan.thinkTimeMs * 2 * random.fraction(), () => {
       if (!this.#isSending) return;
-      const kind = random.chance(plan.readShare) ? 'read' : 'propose';
+      const kind = random.chance(plan.readFraction) ? 'read' : 'propose';
       this.#sendRequests(this.#chooseNode(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
-      this.#requestLater(random);
+      this.#scheduleNextRequest(random);
     });
   }
 
   #sendRequests(node: Replica, kind: 'read' | 'propose', count: number, random: Random): void {
     const cluster = this.#cluster;
     if (!this.#isSending || cluster.requests.length >= REQUESTS_MAX) return;
-    cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
+    cluster.sendRequests(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
   }
 
   /** Chooses the node for a request. It is usually a leader, possibly of an old term. */

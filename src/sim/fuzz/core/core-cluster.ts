@@ -1,6 +1,7 @@
 /**
- * A simulated cluster of Raft cores, with models of disks, links and time. The cluster passes each event to its core, executes
- * the core's output, and reports everything to the checker. Clients, faults and the healing phase control it through its methods.
+ * A simulated cluster of Raft cores, with models of disks, links and time. A core is the Raft state machine of a node, without
+ * any I/O. The cluster passes each input to its core, executes the core's output, and reports everything to the checker. The
+ * clients, the faults and the recovery check in healing.ts control the cluster through its methods.
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -12,15 +13,15 @@ import { describeEvent } from '../../../node/events.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
 import { CoreChecker } from './checker.ts';
 import { encodeCommand } from './model-log.ts';
-import { Replica, shouldReject } from './replica.ts';
+import { Replica, rejectsHandshake } from './replica.ts';
 import type { CorePlan } from './plan.ts';
 import { CoreNetwork } from './links.ts';
-import type { ScriptHooks, Watcher } from './observers.ts';
+import type { ScriptHooks, OutputObserver } from './observers.ts';
 import { type TrackedRequest, RequestTracker } from './requests.ts';
 import { StabilityChecker } from './stability.ts';
 import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
-import { compareLogs, adoptLog } from './recovery-check.ts';
+import { compareLogs, syncModelAfterPowerCut } from './recovery-check.ts';
 import { Timeline } from './timeline.ts';
 import { SnapshotTransfers } from './transfers.ts';
 import { formatMessageLine, formatOutcome } from './trace.ts';
@@ -37,19 +38,19 @@ export class CoreCluster {
   readonly paths: PathCoverage = new PathCoverage();
   readonly requests: RequestTracker = new RequestTracker();
   readonly transfers: SnapshotTransfers;
-  readonly watchers: Set<Watcher> = new Set();
+  readonly watchers: Set<OutputObserver> = new Set();
   readonly trace: ((line: string) => void) | undefined;
   /** The maximum time by which a timer fires late. */
-  timerLateMs = 0;
-  /** The probability that a core is not told about a completed disk sync until the next sync completes. */
-  lateReportChance = 0;
+  timerDelayMsMax = 0;
+  /** The probability that a core learns of a completed disk sync only when the next sync completes. */
+  delayedSyncReportChance = 0;
   readonly #implementation: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: StabilityChecker;
   readonly #random: Random;
 
   /**
-   * @param implementation the Raft rules and safety hooks, one of which may be broken
+   * @param implementation the safety rules of Raft and of the storage layer. In a mutation test, one of them is disabled.
    * @param hooks set if a script controls the run, in which case the script delivers all messages
    */
   constructor(
@@ -62,7 +63,7 @@ export class CoreCluster {
     this.plan = plan;
     this.trace = trace;
     this.#implementation = implementation;
-    this.#random = new Random(`${plan.name}/world`);
+    this.#random = new Random(`${plan.seedPrefix}/world`);
     this.time = new Timeline(this.#random.fork('order'));
     const voters = Array.from({ length: plan.voterCount }, (_, i) => i + 1);
     const initialConfig = bootstrapConfig(voters);
@@ -74,14 +75,14 @@ export class CoreCluster {
     this.checker = new CoreChecker(this.nodes);
     this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
       const [from, to] = [this.node(message.from), this.node(message.to)];
-      if (!shouldReject(from, to) && !shouldReject(to, from)) this.#deliver(to, { kind: 'message', message });
+      if (!rejectsHandshake(from, to) && !rejectsHandshake(to, from)) this.#deliver(to, { kind: 'message', message });
     });
     this.transfers = new SnapshotTransfers(plan, this.network, this.time, (node, input, delayMs) =>
       this.enqueueInput(node, input, delayMs),
     );
     this.#stability = new StabilityChecker(plan.nodeCount);
     for (const node of this.nodes) {
-      node.syncSpeed = plan.sync;
+      node.syncSpeed = plan.syncSpeed;
       node.disk.realLog = this.#createLog(node);
       hooks?.prepare(node);
       this.start(node);
@@ -108,7 +109,7 @@ export class CoreCluster {
     this.trace?.(`${this.time.nowMs.toFixed(3).padStart(10)}  ${text()}`);
   }
 
-  /** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
+  /** Passes an input to a core, after a delay or in its next turn. The input is dropped if the node crashes first. */
   enqueueInput(node: Replica, input: Input, delayMs = 0): void {
     if (delayMs > 0) this.#scheduleUnlessCrashed(node, delayMs, () => this.#deliver(node, input));
     else this.#deliver(node, input);
@@ -116,7 +117,7 @@ export class CoreCluster {
 
   /** Starts a node from its disk. */
   start(node: Replica): void {
-    assert(node.raft === undefined, 'The node is running');
+    assert(node.raft === undefined, 'The node is already running');
     const { disk } = node;
     const { position, hash, config } = disk.snapshot;
     disk.log.compact(position.index);
@@ -128,7 +129,7 @@ export class CoreCluster {
     node.hasDiskFailed = false;
     const nowMs = node.clock.read(this.time.nowMs);
     this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
-    const random = new Random(`${this.plan.name}/n${node.id}/${node.bootId}`);
+    const random = new Random(`${this.plan.seedPrefix}/n${node.id}/${node.bootId}`);
     node.raft = new Raft({
       id: node.id,
       voters: config.voters,
@@ -147,7 +148,8 @@ export class CoreCluster {
     node.stateHash = hash;
     node.appliedConfig = config;
     this.#stability.recordStart(node, nowMs);
-    // A mutant may start with an applied index beyond its snapshot. The state machine must then apply those entries, too.
+    // A mutant (a deliberately buggy core) may start with an applied index beyond its snapshot. The state machine must then apply
+    // the entries up to that index.
     const { applied } = node.raft.status;
     const replayedEntries = disk.log.entries.filter((entry) => entry.index <= applied);
     for (const entry of replayedEntries) this.checker.applyEntry(node, entry);
@@ -155,17 +157,17 @@ export class CoreCluster {
     this.#finishTurn(node, true);
   }
 
-  /** Crashes a node. The oldest `survivingWrites` of its pending writes become durable, the others are lost. */
-  crash(node: Replica, survivingWrites: number): void {
+  /** Crashes a node. The oldest `survivingWriteCount` of its pending writes become durable, and the others are lost. */
+  crash(node: Replica, survivingWriteCount: number): void {
     const { disk } = node;
     if (node.raft === undefined) return;
     const { realLog } = disk;
     if (realLog === undefined)
-      for (let remaining = Math.min(survivingWrites, disk.pendingCount); remaining > 0; remaining--)
-        this.#writeOldest(node);
+      for (let remaining = Math.min(survivingWriteCount, disk.pendingCount); remaining > 0; remaining--)
+        this.#persistOldestWrite(node);
     else {
       realLog.cutPower(disk.listPendingUpTo(Infinity));
-      this.checker.checkPersisted(node, adoptLog(node, realLog, this.checker));
+      this.checker.checkPersisted(node, syncModelAfterPowerCut(node, realLog, this.checker));
     }
     this.traceLine(() => `n${node.id} crashes, ${disk.pendingCount} writes are lost`);
     disk.dropPending();
@@ -187,25 +189,28 @@ export class CoreCluster {
     if (!isConfigCommitted || listMembers(memoryLog.config).includes(node.id)) return false;
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
-    node.disk = new ModelDisk(bootstrapConfig([]), checker.committedEnd);
+    node.disk = new ModelDisk(bootstrapConfig([]), checker.lastCommitted);
     node.disk.realLog = this.#createLog(node);
     checker.recordWipe(node);
     this.network.clearRecent();
-    // Drop the queued messages that the node sent before it was wiped. A real node could not confuse them with messages from the
-    // new member, because it handles queued messages before the request that adds the member, and then accepts no message from
-    // that member before the handshake.
+    // Drop the queued messages that the node sent before it was wiped, so that they are not attributed to the new member with the
+    // same id. A real node is safe from this confusion for two reasons. It handles queued messages before the request that adds
+    // the member, and it accepts no message from the new member before their handshake.
     for (const other of this.nodes)
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     this.start(node);
     return true;
   }
 
-  /** Pauses a node. Its timers do not fire and its input waits, but its disk keeps working. */
+  /** Pauses a node. Its timers do not fire and its inputs are queued, but its disk keeps working. */
   pause(node: Replica): void {
     if (node.raft !== undefined) node.isPaused = true;
   }
 
-  /** Ends a pause. With `runsTimersFirst`, the node handles its timer before its input, as a naive host would. */
+  /**
+   * Ends a pause. With `runsTimersFirst`, the node handles its expired timer before its queued inputs, as a naive event loop
+   * would.
+   */
   resume(node: Replica, runsTimersFirst: boolean): void {
     if (node.raft === undefined || !node.isPaused) return;
     node.isPaused = false;
@@ -219,8 +224,8 @@ export class CoreCluster {
     this.#finishTurn(node, false);
   }
 
-  /** Sends `count` requests of a client in one input. A node that is down refuses the connection. */
-  request(node: Replica, kind: 'propose' | 'read', count: number, payloadBytes: number): void {
+  /** Sends `count` client requests to a node, batched into one input. Does nothing if the node is down. */
+  sendRequests(node: Replica, kind: 'propose' | 'read', count: number, payloadBytes: number): void {
     if (node.raft === undefined) return;
     const ids = Array.from({ length: count }, () => this.registerRequest(kind, node));
     this.traceLine(() => `a client sends n${node.id}: ${kind} ${ids.join(' ')}`);
@@ -259,7 +264,7 @@ export class CoreCluster {
   compactAt(node: Replica, index: LogIndex, trailingEntries: number): void {
     const { disk } = node;
     const term = disk.log.termAt(index);
-    // While the disk is full, a newer snapshot may be waiting for space.
+    // Do not compact while the disk is full, because a newer snapshot from the leader may be waiting to be written.
     if (node.raft === undefined || node.hasDiskFailed || node.isDiskFull) return;
     if (index <= disk.snapshot.position.index || term === undefined || index < node.memoryLog.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
@@ -283,7 +288,7 @@ export class CoreCluster {
     const { oldestPending, pendingCount } = node.disk;
     const persistedCount = Math.min(count, pendingCount);
     if (oldestPending === undefined || persistedCount === 0) return;
-    for (let remaining = persistedCount; remaining > 0; remaining--) this.#writeOldest(node);
+    for (let remaining = persistedCount; remaining > 0; remaining--) this.#persistOldestWrite(node);
     this.runTurn(node, [{ kind: 'persisted', seq: oldestPending.seq + persistedCount - 1 }]);
   }
 
@@ -304,7 +309,7 @@ export class CoreCluster {
     this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
 
-  /** Lets the syncs of a disk complete again. */
+  /** Ends a disk stall, so that syncs complete again. */
   unblockDisk(node: Replica): void {
     node.isDiskStalled = false;
     this.startSync(node);
@@ -317,11 +322,11 @@ export class CoreCluster {
     return id;
   }
 
-  /** Creates the real log for a new disk, if the plan uses real logs. */
+  /** Creates the production log store for a new disk, if the plan uses it instead of a model. */
   #createLog(node: Replica): RealLog | undefined {
-    const { name, segmentBytesMax } = this.plan;
+    const { seedPrefix, segmentBytesMax } = this.plan;
     if (segmentBytesMax === undefined) return undefined;
-    const random = new Random(`${name}/log${node.id}/${node.bootId}`);
+    const random = new Random(`${seedPrefix}/log${node.id}/${node.bootId}`);
     return new RealLog({ segmentBytesMax, safetyHooks: this.#implementation.safetyHooks, random });
   }
 
@@ -335,11 +340,11 @@ export class CoreCluster {
 
   #deliver(node: Replica, input: Input): void {
     if (node.raft === undefined) return;
-    if (node.isPaused || this.plan.turnMs > 0) {
+    if (node.isPaused || this.plan.inputBatchDelayMsMax > 0) {
       node.inbox.push(input);
       if (node.isTurnScheduled || node.isPaused) return;
       node.isTurnScheduled = true;
-      this.#scheduleUnlessCrashed(node, this.plan.turnMs * this.#random.fraction(), () => {
+      this.#scheduleUnlessCrashed(node, this.plan.inputBatchDelayMsMax * this.#random.fraction(), () => {
         node.isTurnScheduled = false;
         if (!node.isPaused) this.#processInbox(node);
       });
@@ -362,7 +367,7 @@ export class CoreCluster {
       const { message } = input;
       if (this.trace !== undefined) this.traceLine(() => formatMessageLine(message, '→'));
       // This message may change a leader's match index without producing output.
-      if (message.kind === 'appendReply') node.mayHaveChanged = true;
+      if (message.kind === 'appendReply') node.mayHaveChangedSilently = true;
       this.#stability.recordMessage(node, message, nowMs, isOnlyInput, this.plan.raft.electionMs);
     } else if (input.kind === 'persisted') {
       node.persistedSeq = Math.max(node.persistedSeq, input.seq);
@@ -376,21 +381,21 @@ export class CoreCluster {
     if (this.time.nowMs < node.tickAtMs) return;
     node.tickAtMs = Infinity;
     if (node.isPaused || node.isTimerFrozen) return;
-    node.timerDelayFraction = this.#random.fraction();
+    node.timerLatenessFraction = this.#random.fraction();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
     // The conversion between clocks has rounding errors.
     if (nowMs + 1e-6 < deadlineMs) return this.#scheduleTimer(node);
     node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
     this.#finishTurn(node, false);
-    if (node.raft !== undefined) this.#stability.checkTick(node, nowMs, this.plan.raft, this.timerLateMs);
+    if (node.raft !== undefined) this.#stability.checkTick(node, nowMs, this.plan.raft, this.timerDelayMsMax);
   }
 
   #scheduleTimer(node: Replica): void {
     const { deadlineMs } = node.core;
     if (deadlineMs === Infinity || node.isPaused) return;
     const delayMs = Math.max(0, node.clock.toTrueTime(deadlineMs) - this.time.nowMs);
-    const lateMs = this.timerLateMs * node.timerDelayFraction;
+    const lateMs = this.timerDelayMsMax * node.timerLatenessFraction;
     if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
     node.tickAtMs = this.#scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
   }
@@ -398,8 +403,8 @@ export class CoreCluster {
   /** Executes all output of a core, and checks the core's state if that state may have changed. */
   #finishTurn(node: Replica, isFirstTurn: boolean): void {
     const raft = node.core;
-    let hasChanged = isFirstTurn || node.mayHaveChanged;
-    node.mayHaveChanged = false;
+    let hasChanged = isFirstTurn || node.mayHaveChangedSilently;
+    node.mayHaveChangedSilently = false;
     for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
       hasChanged ||= output.write !== undefined || output.events.length > 0 || output.apply.length > 0;
       if (!this.#execute(node, output)) return;
@@ -426,7 +431,7 @@ export class CoreCluster {
       for (const watcher of this.watchers) shouldCrash = watcher.onMessageSent?.(node, message) === true || shouldCrash;
     }
     if (shouldCrash) {
-      // Usually, the node crashes before the write of the same output is durable.
+      // In most cases, the crash loses all pending writes, including the write in this output.
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
     }
@@ -441,7 +446,7 @@ export class CoreCluster {
 
   /** Gives a write to the disk, and updates the checker's copy of the core's log. */
   #submitWrite(node: Replica, write: Write): void {
-    const snapshot = this.transfers.findInstalled(write);
+    const snapshot = this.transfers.findInstalledSnapshot(write);
     node.disk.submit(write, snapshot);
     if (node.isDiskStalled) this.#hooks?.onStuckWrite(node, write);
     this.#stability.recordWrite(node, write.seq, node.clock.read(this.time.nowMs));
@@ -514,9 +519,9 @@ export class CoreCluster {
     }
     const reports = this.#flush(node, seq);
     this.startSync(node);
-    // If the report of this sync is late, the report of the next sync covers it. If no further sync is running, the report is
-    // delivered after a delay.
-    const isLate = this.lateReportChance > 0 && this.#random.chance(this.lateReportChance);
+    // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the `persisted` input
+    // of that sync covers this one as well. Otherwise, the input is delivered after a delay.
+    const isLate = this.delayedSyncReportChance > 0 && this.#random.chance(this.delayedSyncReportChance);
     for (const report of reports)
       if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
       else if (!node.isSyncing)
@@ -538,13 +543,13 @@ export class CoreCluster {
       return [{ kind: 'exhaustion', isExhausted: true }];
     }
     for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)
-      this.#writeOldest(node);
-    if (disk.realLog?.shouldTryRestart === true) compareLogs(node, disk.realLog.tryRestart());
+      this.#persistOldestWrite(node);
+    if (disk.realLog?.shouldCheckRecovery === true) compareLogs(node, disk.realLog.recoverFromDiskCopy());
     const persisted: Input = { kind: 'persisted', seq };
     return wasDiskFull ? [{ kind: 'exhaustion', isExhausted: false }, persisted] : [persisted];
   }
 
-  #writeOldest(node: Replica): void {
+  #persistOldestWrite(node: Replica): void {
     this.checker.checkPersisted(node, node.disk.syncOldest());
   }
 

@@ -33,27 +33,27 @@ export class ModelDisk {
    */
   lostLog: LostLog | undefined;
   /**
-   * The entries that the disk has lost, whether the node notices or not. `last` and `hash` describe the end of the log before the
-   * loss.
+   * The entries that the disk has actually lost, whether or not the node detects the loss. `last` and `hash` are the last index
+   * and the hash of the log before the loss.
    */
-  #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
+  #actualLoss: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #pendingWrites: PendingWrite[] = [];
   /**
-   * If this disk replaced a wiped disk, this is the first index that was uncommitted at that time. It is 0 for the node's first
-   * disk. A configuration entry that added the node before this index refers to the node with an earlier disk.
+   * The first index that was uncommitted when this disk replaced a wiped one, or 0 for the node's first disk. A configuration
+   * entry before this index that adds the node refers to the node with its previous disk.
    */
   readonly createdAtIndex: LogIndex;
 
   /**
    * @param config the initial configuration of the cluster
-   * @param committedEnd the end of the committed log, if this disk replaces a lost one. The node lacks the committed entries until it
-   * rejoins the cluster.
+   * @param lastCommitted the index and hash of the last committed entry, if this disk replaces a lost one. The node lacks the
+   * committed entries until it rejoins the cluster.
    */
-  constructor(config: Config, committedEnd?: { readonly index: LogIndex; readonly hash: number }) {
+  constructor(config: Config, lastCommitted?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
     this.log = new ModelLog(config);
-    this.createdAtIndex = committedEnd === undefined ? 0 : committedEnd.index + 1;
-    if (committedEnd !== undefined) this.#damage = { ...committedEnd, last: committedEnd.index, term: Infinity };
+    this.createdAtIndex = lastCommitted === undefined ? 0 : lastCommitted.index + 1;
+    if (lastCommitted !== undefined) this.#actualLoss = { ...lastCommitted, last: lastCommitted.index, term: Infinity };
   }
 
   get pendingCount(): number {
@@ -97,25 +97,25 @@ export class ModelDisk {
   }
 
   /**
-   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows where its log ended. In mode `unknown-size`, it
-   * knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
+   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows the last index that its log had before the loss.
+   * In mode `unknown-size`, it knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
    */
   damage(lastKeptIndex: LogIndex, mode: 'noticed' | 'unknown-size' | 'unnoticed'): void {
     const { index, hash } = this.log.last;
     const lost = { index: mode === 'unknown-size' ? Infinity : index, term: this.hardState.term };
-    this.#damage = { ...lost, last: index, hash };
+    this.#actualLoss = { ...lost, last: index, hash };
     if (mode !== 'unnoticed') this.lostLog = lost;
     this.log.truncateAfter(lastKeptIndex);
   }
 
   get isDamaged(): boolean {
-    return this.#damage !== undefined;
+    return this.#actualLoss !== undefined;
   }
 
   /** Whether lost entries are still missing, so that the node must abstain from elections. */
-  get isIncomplete(): boolean {
-    if (this.#damage === undefined) return false;
-    const { last, hash, term } = this.#damage;
+  get isMissingLostEntries(): boolean {
+    if (this.#actualLoss === undefined) return false;
+    const { last, hash, term } = this.#actualLoss;
     return this.log.baseIndex < last && this.log.hashAt(last) !== hash && this.log.lastTerm <= term;
   }
 

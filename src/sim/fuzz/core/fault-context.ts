@@ -1,4 +1,4 @@
-/** The context of a fault: its random stream, the cluster, and functions to undo its effects later. */
+/** The context of a fault: its random number generator, the cluster, and functions to undo its effects later. */
 import type { Random } from '../../../lib/random.ts';
 import type { FaultSchedule } from '../fault-schedule.ts';
 import type { CoreLink } from './links.ts';
@@ -8,7 +8,7 @@ import type { CoreCluster } from './core-cluster.ts';
 /** Injects a fault. Returns its description, or undefined if the fault was not possible. */
 export type InjectFault = (fault: FaultContext) => string | undefined;
 
-/** The context of one fault. Its scheduled callbacks no longer run once healing has begun. */
+/** The context of one fault. Its scheduled callbacks are cancelled when fault injection ends. */
 export class FaultContext {
   readonly cluster: CoreCluster;
   readonly random: Random;
@@ -21,17 +21,17 @@ export class FaultContext {
   }
 
   /** The election timeout, which is the unit for the durations of faults. */
-  get unitMs(): number {
+  get electionMs(): number {
     return this.cluster.plan.raft.electionMs;
   }
 
-  /** Returns a random duration in milliseconds of up to `units` election timeouts. Short durations are more likely. */
-  pickDurationMs(units: number): number {
+  /** Returns a random duration in milliseconds of up to `timeoutsMax` election timeouts. Short durations are more likely. */
+  pickDurationMs(timeoutsMax: number): number {
     const r = this.random.fraction();
-    return this.unitMs * units * r * r;
+    return this.electionMs * timeoutsMax * r * r;
   }
 
-  /** Calls `callback` later, unless healing has begun by then. */
+  /** Calls `callback` after the delay, unless fault injection has ended by then. */
   after(delayMs: number, callback: () => void): void {
     this.#schedule.after(delayMs, callback);
   }
@@ -49,8 +49,8 @@ export class FaultContext {
   }
 
   /**
-   * Calls `change` with a `delta` of 1 for each link, and with -1 after `durationMs` to undo the change. Returns the rounded
-   * duration.
+   * Applies a temporary change to some links. Calls `change` for each link with a `delta` of 1 now, and with -1 after
+   * `durationMs` to undo the change. Returns the rounded duration.
    */
   changeLinks(links: readonly CoreLink[], durationMs: number, change: (link: CoreLink, delta: 1 | -1) => void): number {
     for (const link of links) change(link, 1);

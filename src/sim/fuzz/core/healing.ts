@@ -1,6 +1,6 @@
 /**
- * The second phase of a run, in which all faults end. At first a minority may stay down, and later all nodes run. Within a
- * bounded time, the cluster must elect a leader, serve twenty requests, and converge on one log, with no request left pending.
+ * The second phase of a run, in which all faults end. At first a minority may stay down, and later all nodes run. Within a time
+ * limit, the cluster must elect a leader, serve some requests, and converge on one log, with no request left pending.
  */
 import { Random } from '../../../lib/random.ts';
 import { listMembers } from '../../../raft/membership.ts';
@@ -13,10 +13,10 @@ import { fail } from '../violation.ts';
 const ELECTION_ROUNDS_MAX = 10;
 const REQUEST_COUNT = 20;
 /** The latencies of healthy links and disks. */
-const LINK_MIN_MS = 0.2;
-const LINK_SPAN_MS = 1;
+const LINK_LATENCY_MS_MIN = 0.2;
+const LINK_JITTER_MS = 1;
 const HEALTHY_SYNC_SPEED = { minMs: 0.2, spanMs: 0.8 };
-/** The time limit for replicating an entry that is sent on its own. It covers the append, the sync and the response. */
+/** The time limit for replicating one entry without batching. It covers the append message, the disk sync and the response. */
 const REPLICATION_MS_PER_ENTRY = 5;
 
 /**
@@ -25,7 +25,7 @@ const REPLICATION_MS_PER_ENTRY = 5;
  * @throws InvariantViolation if the cluster does not recover in time
  */
 export function heal(cluster: CoreCluster): void {
-  const random = new Random(`${cluster.plan.name}/healing`);
+  const random = new Random(`${cluster.plan.seedPrefix}/healing`);
   endFaults(cluster, random);
   const downNodes = random.chance(0.5) ? pickMinority(cluster, random) : [];
   for (const node of downNodes) cluster.crash(node, random.int(0, node.disk.pendingCount));
@@ -38,9 +38,9 @@ export function heal(cluster: CoreCluster): void {
 
 function endFaults(cluster: CoreCluster, random: Random): void {
   cluster.network.lowerHintChance = 0;
-  cluster.timerLateMs = 0;
-  cluster.lateReportChance = 0;
-  for (const link of cluster.network.links) link.heal(LINK_MIN_MS, LINK_SPAN_MS);
+  cluster.timerDelayMsMax = 0;
+  cluster.delayedSyncReportChance = 0;
+  for (const link of cluster.network.links) link.heal(LINK_LATENCY_MS_MIN, LINK_JITTER_MS);
   for (const node of cluster.nodes) {
     node.clock.setRate(1, cluster.time.nowMs);
     node.syncSpeed = HEALTHY_SYNC_SPEED;
@@ -53,7 +53,7 @@ function endFaults(cluster: CoreCluster, random: Random): void {
   }
 }
 
-/** Picks the nodes that stay down. The remaining nodes are a majority in every configuration that any node has. */
+/** Picks the nodes that stay down. The remaining nodes must form a majority in the configuration of every node. */
 function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
@@ -71,8 +71,8 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
 }
 
 /**
- * Returns the time limit for an election. The limit allows for nodes that let others campaign first, because of a slow disk or a
- * timeout offset.
+ * Returns the time limit for an election. It includes extra time, because a node with a slow disk or a `timeoutOffset` delays its
+ * campaign to let other nodes campaign first.
  */
 function computeElectionLimitMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;
@@ -87,9 +87,9 @@ function awaitElection(cluster: CoreCluster, random: Random): void {
     () => 'no leader',
     () => {
       if (findAgreedLeader(cluster) !== undefined) return true;
-      // Only a request wakes a quiescent node.
+      // An idle node may have stopped its timers (quiescence). Only a request restarts them.
       const quiescedNodes = cluster.runningNodes.filter(({ core }) => core.deadlineMs === Infinity);
-      if (quiescedNodes.length > 0) cluster.request(random.pick(quiescedNodes), 'read', 1, 0);
+      if (quiescedNodes.length > 0) cluster.sendRequests(random.pick(quiescedNodes), 'read', 1, 0);
       return false;
     },
   );
@@ -99,8 +99,8 @@ function awaitElection(cluster: CoreCluster, random: Random): void {
 function findAgreedLeader({ leader, runningNodes }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
   const members = listMembers(leader.memoryLog.config);
-  const hasMemberWithoutLeader = runningNodes.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
-  return hasMemberWithoutLeader ? undefined : leader;
+  const hasMemberNotFollowing = runningNodes.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
+  return hasMemberNotFollowing ? undefined : leader;
 }
 
 function checkRequests(cluster: CoreCluster): void {
@@ -114,8 +114,8 @@ function checkRequests(cluster: CoreCluster): void {
     const remainingCount = targetCount - counts.ok;
     const leader = findAgreedLeader(cluster);
     if (remainingCount > 0 && leader !== undefined && leader.pendingRequestIds.size === 0) {
-      cluster.request(leader, 'propose', Math.min(4, remainingCount), 8);
-      cluster.request(leader, 'read', 1, 0);
+      cluster.sendRequests(leader, 'propose', Math.min(4, remainingCount), 8);
+      cluster.sendRequests(leader, 'read', 1, 0);
     }
     return remainingCount <= 0;
   });
@@ -124,11 +124,11 @@ function checkRequests(cluster: CoreCluster): void {
 function awaitConvergence(cluster: CoreCluster): void {
   const lastIndexMax = cluster.nodes.reduce((max, node) => Math.max(max, node.memoryLog.lastIndex), 0);
   const limitMs =
-    computeElectionLimitMs(cluster) + lastIndexMax * REPLICATION_MS_PER_ENTRY + cluster.plan.transferMs * 4;
+    computeElectionLimitMs(cluster) + lastIndexMax * REPLICATION_MS_PER_ENTRY + cluster.plan.snapshotTransferMsMax * 4;
   runUntil(
     cluster,
     limitMs,
-    () => 'the logs stay different',
+    () => 'the logs have not converged',
     () => {
       const leader = findAgreedLeader(cluster);
       if (leader === undefined || cluster.requests.counts.open > 0) return false;

@@ -3,20 +3,20 @@ import type { Role } from '../../../raft/messages.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import { type InjectFault, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, generatePartition } from '../../engine/network.ts';
-import type { Watcher } from './observers.ts';
+import type { OutputObserver } from './observers.ts';
 
 /** The sets of message kinds that the `drop by kind` fault may drop. */
 const MESSAGE_FILTERS: readonly { readonly description: string; readonly kinds: readonly MessageKind[] }[] = [
   {
-    description: 'only heartbeats pass',
+    description: 'drop append and vote messages',
     kinds: ['append', 'appendReply', 'appendReject', 'vote', 'voteReply'],
   },
-  { description: 'no appends pass', kinds: ['append'] },
-  { description: 'no acknowledgements pass', kinds: ['appendReply'] },
-  { description: 'no rejects pass', kinds: ['appendReject'] },
-  { description: 'no heartbeats pass', kinds: ['heartbeat', 'heartbeatReply'] },
-  { description: 'no votes pass', kinds: ['voteReply'] },
-  { description: 'no replies pass', kinds: ['appendReply', 'appendReject', 'heartbeatReply', 'voteReply'] },
+  { description: 'drop appends', kinds: ['append'] },
+  { description: 'drop append acknowledgements', kinds: ['appendReply'] },
+  { description: 'drop append rejections', kinds: ['appendReject'] },
+  { description: 'drop heartbeats', kinds: ['heartbeat', 'heartbeatReply'] },
+  { description: 'drop vote replies', kinds: ['voteReply'] },
+  { description: 'drop replies', kinds: ['appendReply', 'appendReject', 'heartbeatReply', 'voteReply'] },
 ];
 const REPLAYED_KINDS: readonly MessageKind[] = [
   ...(['append', 'appendReply', 'appendReject', 'voteReply'] as const),
@@ -46,12 +46,12 @@ type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low co
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
   'lossy links': ({ cluster, random }) => {
     const chance = random.fraction() * random.pick([0.02, 0.1, 0.3]);
-    for (const link of cluster.network.links) link.loss += chance;
+    for (const link of cluster.network.links) link.lossChance += chance;
     return `every link loses ${(chance * 100).toFixed(1)} %`;
   },
   'duplicating links': ({ cluster, random }) => {
     const chance = random.fraction() * random.pick([0.05, 0.3, 0.8]);
-    for (const link of cluster.network.links) link.duplication += chance;
+    for (const link of cluster.network.links) link.duplicationChance += chance;
     return `every link duplicates ${(chance * 100).toFixed(1)} %`;
   },
   'slow links': (fault) => {
@@ -61,7 +61,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
   },
   'low conflict hints': ({ cluster, random }) => {
     cluster.network.lowerHintChance = random.fraction();
-    return `${Math.round(cluster.network.lowerHintChance * 100)} % of rejects hint further back`;
+    return `${Math.round(cluster.network.lowerHintChance * 100)} % of append rejections get a lower conflict hint`;
   },
   'lower conflict hints': (fault) => {
     const { network } = fault.cluster;
@@ -71,7 +71,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     fault.after(durationMs, () => {
       network.lowerHintChance = previousChance;
     });
-    return `rejects hint further back for ${Math.round(durationMs)} ms`;
+    return `lower the conflict hints of append rejections for ${Math.round(durationMs)} ms`;
   },
   partition: (fault) => {
     const { random, cluster } = fault;
@@ -85,9 +85,9 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     );
     const links = pairs.map(([from, to]) => cluster.network.link(from, to));
     const durationMs = fault.pickDurationMs(12);
-    const flapMs = fault.unitMs * (0.1 + random.fraction());
+    const flapIntervalMs = fault.electionMs * (0.1 + random.fraction());
     const isFlapping = random.chance(0.2);
-    if (isFlapping) flap(fault, links, flapMs, Math.ceil(durationMs / flapMs));
+    if (isFlapping) cutLinksRepeatedly(fault, links, flapIntervalMs, Math.ceil(durationMs / flapIntervalMs));
     else fault.changeLinks(links, durationMs, (link, delta) => link.cut(delta));
     return `${isFlapping ? 'partition and heal repeatedly' : 'partition'} (${kind}) around n${id} for ${Math.round(durationMs)} ms`;
   },
@@ -95,17 +95,18 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     const { links, linksText } = fault.pickLinks();
     const { description, kinds } = fault.random.pick(MESSAGE_FILTERS);
     const durationMs = fault.changeLinks(links, fault.pickDurationMs(8), (link, delta) => {
-      for (const kind of kinds) link.mute(kind, delta);
+      for (const kind of kinds) link.dropKind(kind, delta);
     });
     return `${description} on ${linksText} for ${durationMs} ms`;
   },
-  lose: (fault) => degradeLinks(fault, 'loss', () => fault.random.fraction() * fault.random.pick([0.2, 0.5, 0.9])),
-  duplicate: (fault) => degradeLinks(fault, 'duplication', () => fault.random.fraction()),
+  lose: (fault) =>
+    degradeLinks(fault, 'lossChance', () => fault.random.fraction() * fault.random.pick([0.2, 0.5, 0.9])),
+  duplicate: (fault) => degradeLinks(fault, 'duplicationChance', () => fault.random.fraction()),
   delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, linksText } = fault.pickLinks();
     const durationMs = fault.changeLinks(links, fault.pickDurationMs(6), (link, delta) => link.hold(delta));
-    return `hold back ${linksText} for ${durationMs} ms`;
+    return `hold back messages on ${linksText} for ${durationMs} ms`;
   },
   replay: (fault) => {
     const { random, cluster } = fault;
@@ -120,7 +121,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
   'replay on role change': (fault) => {
     const { random, cluster } = fault;
     const durationMs = fault.pickDurationMs(30);
-    const watcher: Watcher = {
+    const watcher: OutputObserver = {
       onEvent: (node, event) => {
         if (event.kind !== 'role') return false;
         for (const kind of KINDS_BY_ROLE[event.to]) {
@@ -140,7 +141,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
 /** Makes some links lose, duplicate or delay more messages for a while. */
 function degradeLinks(
   fault: FaultContext,
-  field: 'loss' | 'duplication' | 'spanMs',
+  field: 'lossChance' | 'duplicationChance' | 'spanMs',
   generateAmount: () => number,
 ): string {
   const { links, linksText } = fault.pickLinks();
@@ -148,14 +149,14 @@ function degradeLinks(
   const durationMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, delta) => {
     link[field] = Math.max(0, link[field] + delta * amount);
   });
-  const verbs = { loss: 'lose', duplication: 'duplicate', spanMs: 'delay' };
+  const verbs = { lossChance: 'lose', duplicationChance: 'duplicate', spanMs: 'delay' };
   const amountText = field === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
   return `${verbs[field]} ${amountText} on ${linksText} for ${durationMs} ms`;
 }
 
 /** Cuts and restores the links `count` times, once per interval. */
-function flap(fault: FaultContext, links: readonly CoreLink[], intervalMs: number, count: number): void {
+function cutLinksRepeatedly(fault: FaultContext, links: readonly CoreLink[], intervalMs: number, count: number): void {
   if (count <= 0) return;
   fault.changeLinks(links, intervalMs * fault.random.fraction(), (link, delta) => link.cut(delta));
-  fault.after(intervalMs, () => flap(fault, links, intervalMs, count - 1));
+  fault.after(intervalMs, () => cutLinksRepeatedly(fault, links, intervalMs, count - 1));
 }

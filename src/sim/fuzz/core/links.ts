@@ -23,19 +23,19 @@ export type MessageKind = Message['kind'];
 export class CoreLink {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The number of active cuts. While it is above 0, all messages are lost. */
+  /** The number of active faults that cut this link. While it is above 0, all messages are lost. */
   cutCount = 0;
-  /** The number of active holds. While it is above 0, messages are held back. */
+  /** The number of active faults that hold back messages on this link. The messages are sent when it returns to 0. */
   holdCount = 0;
   readonly heldSends: (() => void)[] = [];
   /** The probabilities that a message is lost and that it is duplicated. */
-  loss = 0;
-  duplication = 0;
+  lossChance = 0;
+  duplicationChance = 0;
   /** The latency of a message is between `minMs` and `minMs + spanMs`. */
   minMs = 0;
   spanMs = 0;
-  /** Kinds of messages that are lost, with the number of faults that drop each kind. */
-  readonly mutedKinds: Map<MessageKind, number> = new Map();
+  /** Maps each kind of message to the number of active faults that drop it. */
+  readonly droppedKinds: Map<MessageKind, number> = new Map();
   /** The arrival time of the last message. On an ordered link, no later message arrives before it. */
   lastArrivalMs = 0;
   readonly random: Random;
@@ -52,7 +52,7 @@ export class CoreLink {
     return this.minMs + this.spanMs * r * r * r;
   }
 
-  /** Begins a cut if `delta` is 1, and ends one if it is -1. `hold` and `mute` work in the same way. */
+  /** Cuts the link if `delta` is 1, and undoes one cut if it is -1. `hold` and `dropKind` use `delta` in the same way. */
   cut(delta: 1 | -1): void {
     this.cutCount += delta;
   }
@@ -62,23 +62,23 @@ export class CoreLink {
     if (this.holdCount === 0) this.#releaseHeld();
   }
 
-  mute(kind: MessageKind, delta: 1 | -1): void {
-    this.mutedKinds.set(kind, (this.mutedKinds.get(kind) ?? 0) + delta);
+  dropKind(kind: MessageKind, delta: 1 | -1): void {
+    this.droppedKinds.set(kind, (this.droppedKinds.get(kind) ?? 0) + delta);
   }
 
-  isMuted(kind: MessageKind): boolean {
-    return this.mutedKinds.size > 0 && (this.mutedKinds.get(kind) ?? 0) > 0;
+  isDropping(kind: MessageKind): boolean {
+    return this.droppedKinds.size > 0 && (this.droppedKinds.get(kind) ?? 0) > 0;
   }
 
   /** Ends all faults, and sends held messages. */
   heal(minMs: number, spanMs: number): void {
     this.cutCount = 0;
     this.holdCount = 0;
-    this.loss = 0;
-    this.duplication = 0;
+    this.lossChance = 0;
+    this.duplicationChance = 0;
     this.minMs = minMs;
     this.spanMs = spanMs;
-    this.mutedKinds.clear();
+    this.droppedKinds.clear();
     this.#releaseHeld();
   }
 
@@ -94,7 +94,8 @@ export class CoreNetwork {
   /** The links, indexed by sender and receiver. */
   readonly #linkMatrix: readonly CoreLink[];
   /**
-   * The probability that the conflict hint of an append rejection is lowered, as if the follower had found a less precise hint.
+   * The probability that the conflict hint of an append rejection is lowered. The hint is the position from which the leader
+   * retries, so a lower hint is safe but makes the leader resend more entries.
    */
   lowerHintChance = 0;
   readonly #nodes: readonly Replica[];
@@ -108,10 +109,10 @@ export class CoreNetwork {
     this.#onArrival = onArrival;
     this.#nodes = nodes;
     this.#time = time;
-    this.#isOrdered = plan.isOrdered;
+    this.#isOrdered = plan.hasOrderedLinks;
     const ids = nodes.map(({ id }) => id);
     this.#linkMatrix = ids.flatMap((from) =>
-      ids.map((to) => new CoreLink(from, to, new Random(`${plan.name}/link${from}-${to}`))),
+      ids.map((to) => new CoreLink(from, to, new Random(`${plan.seedPrefix}/link${from}-${to}`))),
     );
     this.links = this.#linkMatrix.filter(({ from, to }) => from !== to);
     for (const link of this.links) {
@@ -133,7 +134,8 @@ export class CoreNetwork {
   }
 
   /**
-   * Delivers a message after a delay, even if the receiver has restarted.
+   * Delivers a message after a delay, even if the receiver has restarted. The message is dropped if the sender or the receiver
+   * has been replaced by a node with a new disk.
    *
    * @param connectionId the connection on which the message was sent
    */
@@ -159,10 +161,10 @@ export class CoreNetwork {
     this.#time.hash.addNumber(((term * 16 + from) * 16 + to) * 16 + kind.length);
     this.#rememberForReplay(message);
     const link = this.link(from, to);
-    if (link.cutCount > 0 || link.isMuted(kind)) return;
+    if (link.cutCount > 0 || link.isDropping(kind)) return;
     const outgoingMessage =
       kind === 'appendReject' && this.lowerHintChance > 0 ? this.#withLowerHint(message, link) : message;
-    if (link.loss > 0 && link.random.chance(link.loss)) return;
+    if (link.lossChance > 0 && link.random.chance(link.lossChance)) return;
     if (link.holdCount > 0) {
       const connectionId = this.#getConnectionId(message);
       link.heldSends.push(() => this.deliverAfter(outgoingMessage, link.pickLatencyMs(), connectionId));
@@ -175,7 +177,7 @@ export class CoreNetwork {
       : nowMs + latencyMs;
     link.lastArrivalMs = Math.max(link.lastArrivalMs, arrivalMs);
     this.deliverAfter(outgoingMessage, arrivalMs - nowMs);
-    if (link.duplication > 0 && link.random.chance(link.duplication))
+    if (link.duplicationChance > 0 && link.random.chance(link.duplicationChance))
       this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.fraction()));
   }
 
@@ -190,8 +192,8 @@ export class CoreNetwork {
   }
 
   /**
-   * Sometimes lowers the conflict hint of an append rejection. The hint of a follower that has lost entries is never lowered,
-   * because it reports how much of the log is left.
+   * Sometimes lowers the conflict hint of an append rejection. If the follower has lost entries, its hint tells the leader how
+   * much of its log is left, so that hint must stay exact.
    */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.hasLostEntries === true) return message;

@@ -1,7 +1,7 @@
 /** Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
 import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
-import type { Watcher } from './observers.ts';
+import type { OutputObserver } from './observers.ts';
 import type { Replica } from './replica.ts';
 import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
 
@@ -24,7 +24,7 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
    */
   'early snapshot': (fault) => {
     const { cluster } = fault;
-    const watcher: Watcher = {
+    const watcher: OutputObserver = {
       onMessageSent: (leader, message) => {
         const node = cluster.node(message.to);
         if (message.kind !== 'append' || !isReplacingEntries(message, node)) return false;
@@ -39,7 +39,7 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
       onEvent: () => false,
     };
     cluster.watchers.add(watcher);
-    return 'a snapshot comes with the next entries that replace others';
+    return 'deliver a snapshot together with the next append that overwrites entries';
   },
 };
 
@@ -51,9 +51,9 @@ function isReplacingEntries({ entries }: Append, { disk }: Replica): boolean {
 }
 
 /**
- * Returns two inputs for the receiver of `message`. The first is the append, extended to include all committed entries, but with
- * a commit index from before those entries. The second is a snapshot that ends at one of the entries, but not at the last.
- * Returns no inputs if too few entries are committed for such a snapshot.
+ * Returns two inputs for the receiver of `message`, an append and a snapshot. The append is `message`, extended to include all
+ * committed entries. Its commit index is lowered so that the receiver does not commit them. The snapshot ends at one of the
+ * appended entries other than the last. Returns an empty list if too few entries are committed for such a snapshot.
  */
 function buildAppendAndSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
   const { prev, from, term } = message;

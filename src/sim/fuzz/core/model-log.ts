@@ -9,7 +9,7 @@ import { LogHashes, extendHash } from '../log-hashes.ts';
 import { type Config, decodeConfig } from '../../../raft/membership.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 
-/** A model of a snapshot. The hash of the log up to its position stands in for the state. */
+/** A model of a snapshot. Instead of the state of a state machine, it holds the hash of the log up to the snapshot's position. */
 export interface ModelSnapshot {
   readonly position: LogPosition;
   readonly hash: number;
@@ -120,7 +120,7 @@ export class ModelLog {
     }
     if (write.append === undefined) return lastKeptIndex;
     const { after } = write.append;
-    assert(after >= this.baseIndex && after <= this.lastIndex, 'A write leaves a gap in the log');
+    assert(after >= this.baseIndex && after <= this.lastIndex, 'A write must not leave a gap in the log');
     lastKeptIndex = Math.min(lastKeptIndex, after);
     this.truncateAfter(after);
     for (const entry of write.append.entries) this.push(entry);
@@ -147,7 +147,7 @@ export class ModelLog {
   compact(index: LogIndex): void {
     if (index <= this.baseIndex) return;
     const count = index - this.baseIndex;
-    assert(count <= this.#entries.length, 'Compaction is ahead of the log');
+    assert(count <= this.#entries.length, 'Cannot compact beyond the end of the log');
     this.baseTerm = at(this.#entries, count - 1).term;
     this.#entries.splice(0, count);
     this.#hashes.compactBefore(index);
@@ -163,7 +163,7 @@ export class ModelLog {
     return log;
   }
 
-  /** Restarts the log after a snapshot. With `keepLog`, the entries after the snapshot are kept. */
+  /** Resets the log to begin after a snapshot. With `keepLog`, the entries after the snapshot are kept. */
   resetToSnapshot({ position, hash, config }: ModelSnapshot, keepLog = false): void {
     const keptEntries = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
     this.baseTerm = position.term;

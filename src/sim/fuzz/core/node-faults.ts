@@ -5,7 +5,7 @@ import { formatChanges, generateChanges } from '../member-changes.ts';
 import { generateClockRate } from '../../engine/clock.ts';
 import type { Replica } from './replica.ts';
 import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
-import type { Watcher } from './observers.ts';
+import type { OutputObserver } from './observers.ts';
 
 /** A node that restarts within this time usually finds the term unchanged. */
 const FAST_RESTART_MS = 20;
@@ -22,7 +22,7 @@ const TRIGGERS: readonly { readonly description: string; readonly matches: Trigg
     description: 'grants a vote',
     matches: (_, output) => output.kind === 'voteReply' && output.granted && !output.isPreVote,
   },
-  { description: 'acknowledges', matches: (_, output) => output.kind === 'appendReply' },
+  { description: 'acknowledges entries', matches: (_, output) => output.kind === 'appendReply' },
   {
     description: 'sends entries',
     matches: (_, output) => output.kind === 'append' && output.entries.length > 0,
@@ -31,13 +31,13 @@ const TRIGGERS: readonly { readonly description: string; readonly matches: Trigg
     description: 'sends a message with a write pending',
     matches: (node, output) => 'round' in output && node.disk.pendingCount > 0,
   },
-  { description: 'wins', matches: (_, output) => output.kind === 'role' && output.to === 'leader' },
+  { description: 'wins an election', matches: (_, output) => output.kind === 'role' && output.to === 'leader' },
   {
     description: 'stands for election',
     matches: (_, output) => output.kind === 'role' && output.to === 'candidate',
   },
   { description: 'commits', matches: (_, output) => output.kind === 'commit' },
-  { description: 'drops entries', matches: (_, output) => output.kind === 'truncate' },
+  { description: 'truncates its log', matches: (_, output) => output.kind === 'truncate' },
   {
     description: 'installs a snapshot',
     matches: (node, output) => output.kind === 'snapshot' && output.peer !== node.id,
@@ -61,14 +61,15 @@ export const NODE_FAULTS: Readonly<
     return `crash ${formatNodes(nodes)}`;
   },
   'crash on trigger': crashOnTrigger,
+  // Slows some disks for the whole run. `slow disk` is the temporary version.
   'slow disks': (fault) => {
     const syncSpeed = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
     for (const node of fault.pickNodes(0.5)) node.syncSpeed = syncSpeed;
     return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
   },
   'late sync reports': ({ cluster, random }) => {
-    cluster.lateReportChance = random.fraction() * 0.8;
-    return `${Math.round(cluster.lateReportChance * 100)} % of reports of a sync are kept for the next`;
+    cluster.delayedSyncReportChance = random.fraction() * 0.8;
+    return `${Math.round(cluster.delayedSyncReportChance * 100)} % of completed syncs are reported only with the next sync`;
   },
   'slow disk': (fault) => {
     const nodes = fault.pickNodes(0.4);
@@ -77,7 +78,7 @@ export const NODE_FAULTS: Readonly<
     for (const node of nodes) {
       node.syncSpeed = { minMs: spanMs / 4, spanMs };
       fault.after(durationMs, () => {
-        node.syncSpeed = fault.cluster.plan.sync;
+        node.syncSpeed = fault.cluster.plan.syncSpeed;
       });
     }
     return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(durationMs)} ms`;
@@ -87,9 +88,9 @@ export const NODE_FAULTS: Readonly<
     const durationMs = fault.pickDurationMs(6);
     node.isDiskStalled = true;
     fault.after(durationMs, () => fault.cluster.unblockDisk(node));
-    return `stop the disk of n${node.id} for ${Math.round(durationMs)} ms`;
+    return `stall the disk of n${node.id} for ${Math.round(durationMs)} ms`;
   },
-  /** The node is restarted later with a working disk. */
+  /** Makes the next disk sync of a node fail. The node is restarted later with a working disk. */
   'failing disk': (fault) => {
     const node = fault.pickVictim();
     node.shouldFailNextSync = node.raft !== undefined;
@@ -111,8 +112,8 @@ export const NODE_FAULTS: Readonly<
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
-    fault.cluster.timerLateMs = fault.pickDurationMs(0.3);
-    return `timers come up to ${Math.round(fault.cluster.timerLateMs)} ms late`;
+    fault.cluster.timerDelayMsMax = fault.pickDurationMs(0.3);
+    return `timers fire up to ${Math.round(fault.cluster.timerDelayMsMax)} ms late`;
   },
   /** Pauses a node. Sometimes the node has a pending read when the pause ends. */
   pause: (fault) => {
@@ -123,16 +124,17 @@ export const NODE_FAULTS: Readonly<
     const hasRead = random.chance(0.5);
     cluster.pause(node);
     fault.after(durationMs * (1 - random.fraction() ** 4), () => {
-      if (hasRead && node.isPaused) cluster.request(node, 'read', 1, 0);
+      if (hasRead && node.isPaused) cluster.sendRequests(node, 'read', 1, 0);
     });
     fault.after(durationMs, () => cluster.resume(node, runsTimersFirst));
     return `pause n${node.id} for ${Math.round(durationMs)} ms`;
   },
+  // Changes the rate of one node's clock.
   clock: (fault) => {
     const node = fault.pickVictim();
     const rate = generateClockRate(fault.random, fault.cluster.plan.clockSpread);
     node.clock.setRate(rate, fault.cluster.time.nowMs);
-    return `the clock of n${node.id} runs at ${rate.toFixed(3)}`;
+    return `the clock of n${node.id} runs at ${rate.toFixed(3)} times real time`;
   },
   campaign: (fault) => {
     const nodes = fault.random.chance(0.6) ? [fault.pickVictim()] : fault.pickNodes(0.5);
@@ -155,8 +157,8 @@ export const NODE_FAULTS: Readonly<
     const count = random.int(3, 20);
     for (const node of cluster.nodes) {
       if (node.role !== 'leader' && !random.chance(0.2)) continue;
-      cluster.request(node, 'propose', count, random.int(4, cluster.plan.payloadBytesMax));
-      if (random.chance(0.5)) cluster.request(node, 'read', random.int(1, 4), 0);
+      cluster.sendRequests(node, 'propose', count, random.int(4, cluster.plan.payloadBytesMax));
+      if (random.chance(0.5)) cluster.sendRequests(node, 'read', random.int(1, 4), 0);
     }
     return `a burst of ${count} requests`;
   },
@@ -206,19 +208,21 @@ function crashOnTrigger(fault: FaultContext): string {
     fault.after(0, () => restartLater(fault, node));
     return true;
   };
-  const watcher: Watcher = { onMessageSent: trigger, onEvent: trigger };
+  const watcher: OutputObserver = { onMessageSent: trigger, onEvent: trigger };
   cluster.watchers.add(watcher);
   fault.after(fault.pickDurationMs(30), () => cluster.watchers.delete(watcher));
   return `crash ${target === undefined ? 'the first node that' : `n${target.id} when it`} ${description}`;
 }
 
-/** Changes members during pending writes and leadership transfers. Removed nodes return with an empty disk. */
+/**
+ * Changes the membership while writes and leadership transfers are pending. Removed nodes may be added again with an empty disk.
+ */
 function churnMembers(fault: FaultContext): string | undefined {
   const { cluster, random } = fault;
   const maybeRequest = (chance: number, request: (leader: Replica) => void): void => {
     if (cluster.leader !== undefined && random.chance(chance)) request(cluster.leader);
   };
-  const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
+  const write = (leader: Replica): void => cluster.sendRequests(leader, 'propose', 1, 4);
   const transferLeadership = (leader: Replica): void => cluster.transferLeadership(leader, 0);
   const wipedNode = random.chance(0.5)
     ? random.toShuffled(cluster.nodes).find((node) => cluster.wipe(node))
@@ -234,12 +238,15 @@ function churnMembers(fault: FaultContext): string | undefined {
   return text;
 }
 
-/** Partitions a node that is catching up, as soon as it reaches one of the first three configurations in the log. */
+/**
+ * Isolates a node that is catching up, as soon as it reaches its first, second or third configuration entry. This leaves the node
+ * with an outdated configuration.
+ */
 function isolateAtOldConfig(fault: FaultContext, node: Replica): void {
   const { network, watchers } = fault.cluster;
   const links = network.links.filter(({ from, to }) => from === node.id || to === node.id);
   let remainingCount = fault.random.int(1, 3);
-  const watcher: Watcher = {
+  const watcher: OutputObserver = {
     onEvent: ({ id }, { kind }) => {
       if (id !== node.id || kind !== 'config' || --remainingCount > 0) return false;
       watchers.delete(watcher);

@@ -11,7 +11,7 @@ import { generateTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
 
 /** Faults that last for the whole run. */
-const LASTING_FAULTS = [
+const WHOLE_RUN_FAULTS = [
   'lossy links',
   'duplicating links',
   'slow links',
@@ -68,18 +68,18 @@ const CHURN_FAULTS = [
  * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
  * ones.
  */
-const CHURN_RUN_TIMEOUTS = 40;
+const CHURN_RUN_ELECTION_TIMEOUTS = 40;
 
-/** The additional faults of runs with real logs. */
+/** The additional faults of runs that use the production log store (see `RealLog`). Repeated entries are picked more often. */
 const REAL_LOG_FAULTS = ['crash', 'crash', 'crash all', 'full disk', 'full disk', 'early snapshot', 'compact'] as const;
 
 export type CoreFaultKind =
-  | (typeof LASTING_FAULTS)[number]
+  | (typeof WHOLE_RUN_FAULTS)[number]
   | (typeof TRANSIENT_FAULTS)[number]
   | (typeof REAL_LOG_FAULTS)[number]
   | 'member churn';
 
-/** The settings of the cores. Those that are left out have their defaults. */
+/** The settings of the Raft cores. Omitted settings have their default values. */
 export type CoreSettings = NonNullable<RaftOptions['config']> & {
   readonly electionMs: number;
   readonly heartbeatMs: number;
@@ -89,8 +89,8 @@ export type CoreSettings = NonNullable<RaftOptions['config']> & {
 
 export interface CorePlan {
   readonly seed: number;
-  /** The name that seeds all random streams of the run. */
-  readonly name: string;
+  /** The prefix of the seeds of all random streams of the run, such as `core/17`. */
+  readonly seedPrefix: string;
   /** The number of nodes. The first `voterCount` of them are the initial members, and the others wait to be added. */
   readonly nodeCount: number;
   readonly voterCount: number;
@@ -99,27 +99,34 @@ export interface CorePlan {
   readonly timeoutOffsets: readonly number[];
   /** The largest deviation of a clock's rate from 1. */
   readonly clockSpread: number;
-  /** The number of entries between two snapshots of a node, or Infinity for no snapshots. */
+  /** The number of entries that a node applies between two snapshots, or Infinity if it takes no snapshots. */
   readonly snapshotEntries: number;
   /** The number of entries before a snapshot's position that stay in the log. */
   readonly trailingEntries: number;
-  /** How long inputs may be collected for one turn. With 0, each input has its own turn. */
-  readonly turnMs: number;
+  /**
+   * The longest time for which a node collects inputs before it handles them as one batch. If it is 0, each input is handled on
+   * its own.
+   */
+  readonly inputBatchDelayMsMax: number;
   /** Whether links preserve the order of messages. */
-  readonly isOrdered: boolean;
+  readonly hasOrderedLinks: boolean;
+  /** The latency of a link is `linkMinMs` plus a random time of up to `linkSpanMs`. */
   readonly linkMinMs: number;
   readonly linkSpanMs: number;
-  readonly sync: SyncSpeed;
-  /** The segment size of the production log store. If it is undefined, the run uses only the model of the log. */
+  readonly syncSpeed: SyncSpeed;
+  /**
+   * The segment size of the production log store. If it is undefined, the run uses only the simplified in-memory log
+   * (`ModelLog`).
+   */
   readonly segmentBytesMax?: number;
   /** The longest duration of a snapshot transfer, and the probability that a transfer fails. */
-  readonly transferMs: number;
-  readonly transferFailureChance: number;
+  readonly snapshotTransferMsMax: number;
+  readonly snapshotTransferFailureChance: number;
   readonly clientCount: number;
   /** The mean pause of a client between two requests. */
-  readonly thinkMs: number;
+  readonly thinkTimeMs: number;
   /** The fraction of requests that are reads. */
-  readonly readShare: number;
+  readonly readFraction: number;
   readonly payloadBytesMax: number;
   /** The probability that a new leader receives a request right after its election. */
   readonly newLeaderRequestChance: number;
@@ -129,17 +136,20 @@ export interface CorePlan {
   readonly faults: readonly PlannedFault<CoreFaultKind>[];
 }
 
-/** The duration of the first phase of a run, in which faults are injected. The healing phase follows. */
+/**
+ * The duration of the first phase of a run, in which faults are injected. In the second phase, all faults end and the cluster
+ * must recover.
+ */
 const FAULT_PHASE_MS = 28_000;
 const FAULTS_MAX = 200;
 /** The minimum interval between two scenarios, in election timeouts. Most scenarios have ended by then. */
-const SCENARIO_GAP_TIMEOUTS = 2.5;
+const SCENARIO_GAP_ELECTION_TIMEOUTS = 2.5;
 
 /** Generates the plan of a run that uses `RealLog`. Such a run has more disk faults, and usually more snapshots. */
 export function generateLogPlan(seed: number): CorePlan {
   const plan = generateCorePlan(seed, `log/${seed}`);
-  const { name, raft, faultPhaseMs } = plan;
-  const random = new Random(`${name}/disks`);
+  const { seedPrefix, raft, faultPhaseMs } = plan;
+  const random = new Random(`${seedPrefix}/disks`);
   const faults = [...plan.faults];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
   for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.fraction())
@@ -148,35 +158,37 @@ export function generateLogPlan(seed: number): CorePlan {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),
     snapshotEntries: random.pick([Infinity, 1, 3, 10, 40]),
-    turnMs: random.chance(0.3) ? plan.turnMs : random.fraction() * random.pick([5, 50]),
+    inputBatchDelayMsMax: random.chance(0.3) ? plan.inputBatchDelayMsMax : random.fraction() * random.pick([5, 50]),
     faults,
   };
 }
 
-/** Generates the plan of a run. `name` seeds all of its random streams. */
-export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan {
-  const random = new Random(name);
+/** Generates the plan of a run. The seeds of all of its random streams begin with `seedPrefix`. */
+export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): CorePlan {
+  const random = new Random(seedPrefix);
   // The words "turnover" and "disturbances" below are part of seeds. Changing them would change the run of every known seed.
-  const churnRandom = new Random(`${name}/turnover`);
+  const churnRandom = new Random(`${seedPrefix}/turnover`);
   const hasChurn = churnRandom.chance(0.15);
   const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
-  // Prefer a single initial member. The first configuration of every log then has a majority of one node, which exposes bugs in
-  // nodes that act on an outdated configuration.
+  // Runs with churn often start with a single member. In the initial configuration, that node is a majority by itself, which
+  // exposes bugs in nodes that act on an outdated configuration.
   const voterCount = hasChurn && churnRandom.chance(0.6) ? 1 : defaultVoterCount;
   const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
   const nodeCount = hasChurn ? Math.min(8, voterCount + 3) : defaultNodeCount;
-  const isOrdered = random.chance(0.5);
-  const settings = generateCoreSettings(random, nodeCount, isOrdered);
+  const hasOrderedLinks = random.chance(0.5);
+  const settings = generateCoreSettings(random, nodeCount, hasOrderedLinks);
   // With membership churn, each append carries one entry, so that a partition can stop a new member's catch-up at any entry.
   const raft = hasChurn
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
-  const isFast = random.chance(0.4);
-  const linkMinMs = isFast ? 0.1 + random.fraction() : random.fraction() * 5;
-  const linkSpanMs = isFast ? random.fraction() * 2 : random.fraction() * random.pick([5, 20, raft.electionMs / 2]);
+  const hasFastLinks = random.chance(0.4);
+  const linkMinMs = hasFastLinks ? 0.1 + random.fraction() : random.fraction() * 5;
+  const linkSpanMs = hasFastLinks
+    ? random.fraction() * 2
+    : random.fraction() * random.pick([5, 20, raft.electionMs / 2]);
   return {
     seed,
-    name,
+    seedPrefix,
     nodeCount,
     voterCount,
     raft,
@@ -184,20 +196,20 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
     clockSpread: computeClockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     trailingEntries: random.pick([0, 0, 2, 20]),
-    turnMs: random.chance(0.7) ? 0 : random.fraction() * random.pick([2, 10]),
-    isOrdered,
+    inputBatchDelayMsMax: random.chance(0.7) ? 0 : random.fraction() * random.pick([2, 10]),
+    hasOrderedLinks,
     linkMinMs,
     linkSpanMs,
-    sync: generateSyncSpeed(random, raft.electionMs),
-    transferMs: random.fraction() * random.pick([10, 100, raft.electionMs * 4]),
-    transferFailureChance: random.chance(0.5) ? 0 : random.fraction() * 0.5,
+    syncSpeed: generateSyncSpeed(random, raft.electionMs),
+    snapshotTransferMsMax: random.fraction() * random.pick([10, 100, raft.electionMs * 4]),
+    snapshotTransferFailureChance: random.chance(0.5) ? 0 : random.fraction() * 0.5,
     clientCount: random.int(1, 5),
-    thinkMs: random.pick([100, 300, 300, 700, 700, 1800]),
-    readShare: random.pick([0.1, 0.3, 0.3, 0.6]),
+    thinkTimeMs: random.pick([100, 300, 300, 700, 700, 1800]),
+    readFraction: random.pick([0.1, 0.3, 0.3, 0.6]),
     payloadBytesMax: random.pick([4, 20, 20, 300]),
     newLeaderRequestChance: random.chance(0.5) ? 0 : random.fraction(),
     staleLeaderChance: random.fraction(),
-    faultPhaseMs: hasChurn ? CHURN_RUN_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
+    faultPhaseMs: hasChurn ? CHURN_RUN_ELECTION_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
     faults: hasChurn
       ? generateChurn(churnRandom, raft.electionMs)
       : generateFaults(random.fork('disturbances'), raft.electionMs, nodeCount > 1),
@@ -209,16 +221,17 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
   const electionMsMin = 14 * nodeCount;
   const electionMs = Math.max(electionMsMin, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
   const heartbeatsPerTimeout = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.fraction() * 4;
-  const hasSmallWindow = random.chance(0.6);
+  const hasSmallInflightWindow = random.chance(0.6);
   const leaseReads = random.chance(0.4);
-  const appendBytesMax = hasSmallWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
+  const appendBytesMax = hasSmallInflightWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
   return {
     electionMs,
     heartbeatMs: Math.min(electionMs / 2, Math.max(electionMsMin / 2, electionMs / heartbeatsPerTimeout)),
     appendBytesMax,
-    // If messages are reordered, a large window of small appends would be resent again and again, so the window stays small.
-    inflightMessagesMax: hasSmallWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
-    inflightBytesMax: hasSmallWindow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
+    // If links reorder messages, a large in-flight window of small appends would be resent again and again, so the window stays
+    // small.
+    inflightMessagesMax: hasSmallInflightWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
+    inflightBytesMax: hasSmallInflightWindow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
     uncommittedBytesMax: random.chance(0.2) ? random.pick([1, 100, 500]) : 67_108_864,
     leaseReads,
     leaseDrift: random.pick([0.1, 0.1, 0.3, 0.5]),
@@ -232,7 +245,9 @@ function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
   return { minMs: random.fraction() * 2, spanMs: random.fraction() * random.pick([1, 5, 20, electionMs / 4]) };
 }
 
-/** Generates the kinds of faults that occur, their probabilities and their times. */
+/**
+ * Chooses a random subset of the fault kinds, gives each kind a random weight, and then plans the kind and time of each fault.
+ */
 function generateFaults(
   random: Random,
   electionMs: number,
@@ -240,7 +255,7 @@ function generateFaults(
 ): readonly PlannedFault<CoreFaultKind>[] {
   const faults: PlannedFault<CoreFaultKind>[] = [];
   const isScenariosOnly = random.chance(0.4);
-  for (const kind of LASTING_FAULTS) {
+  for (const kind of WHOLE_RUN_FAULTS) {
     if (random.chance(isScenariosOnly ? 0.15 : 0.35)) faults.push({ number: faults.length + 1, atMs: 0, kind });
   }
   if (isScenariosOnly) return [...faults, ...generateScenarios(random, electionMs, faults.length)];
@@ -276,7 +291,7 @@ function generateScenarios(
   let atMs = electionMs * (1 + 3 * random.fraction());
   while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
     faults.push({ number: plannedCount + faults.length + 1, atMs, kind: 'scenario' });
-    atMs += electionMs * SCENARIO_GAP_TIMEOUTS * (1 + random.fraction());
+    atMs += electionMs * SCENARIO_GAP_ELECTION_TIMEOUTS * (1 + random.fraction());
   }
   return faults;
 }
@@ -285,7 +300,7 @@ function generateChurn(random: Random, electionMs: number): readonly PlannedFaul
   const faults: PlannedFault<CoreFaultKind>[] = [];
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
-  while (atMs < CHURN_RUN_TIMEOUTS * electionMs) {
+  while (atMs < CHURN_RUN_ELECTION_TIMEOUTS * electionMs) {
     const kind = random.chance(0.4) ? random.pick(CHURN_FAULTS) : 'member churn';
     faults.push({ number: faults.length + 1, atMs, kind });
     atMs += gapMs * 3 * random.fraction() ** 2;

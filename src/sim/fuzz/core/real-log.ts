@@ -17,9 +17,9 @@ const DIRECTORY = 'data';
 const CALLS_PER_WRITE = 5;
 const CALLS_TO_OPEN = 12;
 /** The probability that the power fails again while the log is being opened. */
-const REPEATED_CUT_CHANCE = 0.2;
-/** The probability that a write is followed by a trial restart on a copy of the disk. */
-const TRIAL_RESTART_CHANCE = 0.1;
+const REPEATED_POWER_CUT_CHANCE = 0.2;
+/** The probability that a write is followed by a call to `recoverFromDiskCopy()`. */
+const RECOVERY_CHECK_CHANCE = 0.1;
 
 export interface RealLogOptions {
   readonly segmentBytesMax: number;
@@ -48,9 +48,9 @@ export class RealLog {
     return this.#checkpoint.position;
   }
 
-  /** Randomly decides whether to call `tryRestart()` now. Calling it after every write would take too long. */
-  get shouldTryRestart(): boolean {
-    return this.#options.random.chance(TRIAL_RESTART_CHANCE);
+  /** Randomly decides whether to call `recoverFromDiskCopy()` now. Calling it after every write would take too long. */
+  get shouldCheckRecovery(): boolean {
+    return this.#options.random.chance(RECOVERY_CHECK_CHANCE);
   }
 
   /** Sets the free space on the disk. Infinity removes the limit. */
@@ -58,7 +58,7 @@ export class RealLog {
     this.#fs.capacityBytes = this.#fs.usedBytes + bytes;
   }
 
-  /** Makes writes durable. Returns false if the disk is full, in which case all of them must be written again. */
+  /** Makes the writes durable. Returns false if the disk is full, in which case the caller must retry all of the writes. */
   write(writes: readonly Write[]): boolean {
     try {
       this.#writeAndSync(writes);
@@ -69,7 +69,7 @@ export class RealLog {
     }
   }
 
-  /** Fails the sync of these writes. The log must not be used before the next restart. */
+  /** Performs the writes, and makes their sync fail with an I/O error. The log must not be used again before the next restart. */
   failSync(writes: readonly Write[]): void {
     const kind = this.#options.random.pick(['error', 'dropPages'] as const);
     this.#fs.intercept = (call) => (call.kind === 'sync' ? { kind, errno: 'EIO' } : undefined);
@@ -100,14 +100,14 @@ export class RealLog {
       this.#writeAndSync(writes);
     });
     this.#restart();
-    while (this.#options.random.chance(REPEATED_CUT_CHANCE)) {
+    while (this.#options.random.chance(REPEATED_POWER_CUT_CHANCE)) {
       this.#runUntilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
       this.#restart();
     }
   }
 
-  /** Tries a restart on a copy of the disk, and returns the recovered state. */
-  tryRestart(): RecoveredLog {
+  /** Opens the log on a copy of the disk, and returns the state that a restart would recover. The running log is not affected. */
+  recoverFromDiskCopy(): RecoveredLog {
     const { store, recovered } = this.#open(this.#fs.copy());
     store.close();
     return recovered;
@@ -152,7 +152,7 @@ export class RealLog {
       ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
     } catch (error) {
       if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
-      // A node on a full disk can start after space was freed.
+      // The disk is too full to open the log. Free some space, as an operator would, and try again.
       this.setFreeSpace(Infinity);
       ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
     }

@@ -1,6 +1,7 @@
 /**
- * Compares the real log of a replica with the model of its disk. While no write is in progress, the two must be equal. Any part
- * of the pending writes may survive a power cut, so after a power cut the model adopts the state of the real log.
+ * Compares the production log store of a replica (`RealLog`) with the in-memory model of the replica's disk (`ModelDisk`). While
+ * no write is in progress, the two must be equal. A power cut may preserve any part of the pending writes, so afterwards the
+ * model is overwritten with the recovered log.
  */
 import { equalBytes } from '../../../lib/bytes.ts';
 import type { RecoveredLog } from '../../../node/log-store.ts';
@@ -39,13 +40,13 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
 }
 
 /**
- * Makes the model adopt the log that remains after a power cut during the pending writes.
+ * Checks the log that was recovered after a power cut, and copies it into the model of the disk.
  *
  * @returns the last index up to which the log is unchanged
- * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the log has entries that it should not
- * have
+ * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the recovered entries match no
+ * log that ever existed
  */
-export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
+export function syncModelAfterPowerCut(node: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
   const { hardState, entries, lostLog } = realLog.recoveredState;
   const pendingWrites = disk.pendingWrites;
@@ -67,13 +68,16 @@ export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker):
     );
   const { term, vote } = disk.hardState;
   if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote))
-    fail('monotonic state', `${description}: before the cut it was in term ${term} and had voted for n${vote}`);
+    fail('monotonic state', `${description}: before the power cut it was in term ${term} and had voted for n${vote}`);
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
     ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),
   );
   if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex))
-    fail('durability', `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`);
+    fail(
+      'durability',
+      `${description}: entry ${lastUnchangedIndex} was lost, although it was durable and no write replaced it`,
+    );
   Object.assign(disk, { log, hardState, lostLog, snapshot });
   return lastUnchangedIndex;
 }

@@ -11,7 +11,7 @@ import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
-/** A sync takes `minMs` plus a random time of up to `spanMs`. If both are 0, it completes within the turn that started it. */
+/** A sync takes `minMs` plus a random time of up to `spanMs`. If both are 0, syncs complete immediately. */
 export interface SyncSpeed {
   minMs: number;
   spanMs: number;
@@ -27,7 +27,7 @@ interface PendingApply {
 
 export class Replica {
   readonly id: NodeId;
-  /** Identifies the current boot. It is the number of times that the node has started. */
+  /** The number of times that the node has started. */
   bootId = 0;
   /** The Raft core, or undefined while the node is down. */
   raft: Raft | undefined;
@@ -47,14 +47,16 @@ export class Replica {
   effectiveConfig: Config;
   /** The configuration in effect at `appliedIndex`. */
   appliedConfig: Config;
-  /** Snapshots and entries that wait to be applied. Each waits until the disk write with sequence number `seq` is durable. */
+  /**
+   * Snapshots and entries that are waiting to be applied. Each item waits until the disk write with the item's `seq` is durable.
+   */
   pendingApplies: PendingApply[] = [];
   /** The sequence number of the last write that was reported to the core as durable. */
   persistedSeq = 0;
   readonly pendingRequestIds: Set<number> = new Set();
 
-  /** Whether the state of the core may have changed without producing output. */
-  mayHaveChanged = false;
+  /** Whether the core's state may have changed although the core produced no output, as when a leader updates a match index. */
+  mayHaveChangedSilently = false;
   /** The inputs for the next turn. In a turn, the core handles a batch of inputs and produces its output. */
   inbox: Input[] = [];
   isTurnScheduled = false;
@@ -63,8 +65,8 @@ export class Replica {
   isTimerFrozen = false;
   /** The time at which the node's timer is due, on the simulation's clock rather than the node's. */
   tickAtMs: number = Infinity;
-  /** The delay of the next timer, as a fraction of the maximum delay. */
-  timerDelayFraction = 0;
+  /** How late the next timer fires, as a fraction of the maximum lateness. */
+  timerLatenessFraction = 0;
   isSyncing = false;
   /** Whether the node's syncs hang. */
   isDiskStalled = false;
@@ -120,10 +122,13 @@ export class Replica {
 }
 
 /**
- * Returns whether the first node rejects the handshake of the second. A member that has rejoined with a new disk is rejected
- * until one of the two nodes has the log entry that re-added the member.
+ * Returns whether the first node rejects the handshake of the second. This happens if the second node is a member that has
+ * rejoined with a new disk, and neither node has the log entry that re-added it yet.
  */
-export function shouldReject({ memoryLog: { config } }: Replica, { id, disk, memoryLog: peerLog }: Replica): boolean {
+export function rejectsHandshake(
+  { memoryLog: { config } }: Replica,
+  { id, disk, memoryLog: peerLog }: Replica,
+): boolean {
   const joinIndex = config.since.get(id) ?? 0;
   return (
     listMembers(config).includes(id) &&

@@ -26,7 +26,7 @@ export interface TrackedRequest {
   /** The core's response, or undefined while there is none. */
   outcome: RequestOutcome | undefined;
   /** The index at which the proposal was committed, or 0 if it is not committed. */
-  index: LogIndex;
+  committedAtIndex: LogIndex;
 }
 
 export class RequestTracker {
@@ -45,7 +45,7 @@ export class RequestTracker {
       commitIndexAtStart,
       state: 'open',
       outcome: undefined,
-      index: 0,
+      committedAtIndex: 0,
     };
     this.#requests.push(request);
     this.counts.open += 1;
@@ -56,7 +56,7 @@ export class RequestTracker {
     return at(this.#requests, id - 1);
   }
 
-  /** Ends a request. A request must end only once. */
+  /** Moves a request to its final state. Reports a violation if the request has already ended. */
   end(id: number, state: Exclude<RequestState, 'open'>): void {
     const request = this.get(id);
     if (request.state !== 'open') fail('correct outcome', `request ${id} was answered twice`);
@@ -73,12 +73,12 @@ export class RequestTracker {
   recordOutcome(node: NodeId, outcome: RequestOutcome, getProposalId: (index: LogIndex) => number | undefined): void {
     const request = this.get(outcome.id);
     if (request.node !== node)
-      fail('correct outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
+      fail('correct outcome', `n${node} responded to request ${outcome.id}, which was sent to n${request.node}`);
     request.outcome = outcome;
     if (!outcome.ok) {
       this.end(outcome.id, isDefiniteRejection(outcome.reason) ? 'failed' : 'unknown');
-      if (request.state === 'failed' && request.index > 0)
-        fail('correct outcome', `request ${request.id} was rejected but is committed at ${request.index}`);
+      if (request.state === 'failed' && request.committedAtIndex > 0)
+        fail('correct outcome', `request ${request.id} was rejected but is committed at ${request.committedAtIndex}`);
       return;
     }
     this.end(outcome.id, 'ok');
@@ -88,7 +88,7 @@ export class RequestTracker {
     else if (outcome.kind === 'committed' && request.kind === 'propose' && getProposalId(outcome.index) !== request.id)
       fail(
         'correct outcome',
-        `request ${request.id} is reported as committed at ${outcome.index}, where ${getProposalId(outcome.index) ?? 'nothing'} is committed`,
+        `request ${request.id} is reported as committed at ${outcome.index}, but the proposal committed at that index is ${getProposalId(outcome.index) ?? 'none'}`,
       );
   }
 
@@ -98,10 +98,10 @@ export class RequestTracker {
   recordCommit(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');
     const request = this.get(id);
-    if (request.index !== 0)
-      fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
+    if (request.committedAtIndex !== 0)
+      fail('correct outcome', `request ${id} is committed at ${request.committedAtIndex} and again at ${index}`);
     if (request.state === 'failed') fail('correct outcome', `request ${id} was rejected but is committed at ${index}`);
-    request.index = index;
+    request.committedAtIndex = index;
   }
 
   #checkRead(request: TrackedRequest, index: LogIndex): void {

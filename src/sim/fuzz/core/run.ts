@@ -1,4 +1,4 @@
-/** Runs one seed with Raft cores on modelled disks, links and clocks. */
+/** Runs one fuzzer seed on Raft cores with simulated disks, links and clocks. */
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
 import { FaultSchedule } from '../fault-schedule.ts';
@@ -45,7 +45,7 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
   const faultSchedule = new FaultSchedule(time);
   faultSchedule.scheduleFaults(plan.faults, options.omit, ({ number, kind }) => {
     // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
-    const random = new Random(`${plan.name}/disturbance${number}`);
+    const random = new Random(`${plan.seedPrefix}/disturbance${number}`);
     const description = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));
     if (description !== undefined) cluster.traceLine(() => `#${number} ${description}`);
     return description;

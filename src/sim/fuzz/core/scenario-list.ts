@@ -6,7 +6,7 @@
  * - `wait 0.4`: about 0.4 election timeouts pass.
  * - `propose a 2`, `read a`: clients send two writes, or one read, to a.
  * - `transfer a b`: an operator transfers leadership from a to b.
- * - `isolate a`, `only a b c`: a is connected to no node, or only to b and c, until `join a`.
+ * - `isolate a` cuts all links of a, and `only a b c` cuts all except those to b and c. `join a` restores them.
  * - `hold a`: messages to a are held back until `release a`.
  * - `dropTo a vote`, `dropFrom a vote`: messages of this kind to a, or from a, are lost until `stopDropping a`.
  * - `crash a`, `start a`, `pause a`, `resume a`, `compact a`: node a crashes, starts, pauses, resumes or compacts its log.
@@ -41,7 +41,7 @@ export interface ScenarioStep {
 export interface Scenario {
   readonly name: string;
   /** Whether the scenario tests lease reads. Such scenarios are played only in runs in which lease reads are enabled. */
-  readonly isForLeases?: true;
+  readonly requiresLeaseReads?: true;
   /** The steps as text, or a function that builds the text for a given number of voters. */
   readonly steps: string | ((voterCount: number) => string);
 }
@@ -64,7 +64,7 @@ function parseScenario({ steps }: Scenario, voterCount: number): readonly Scenar
     const nodeGroups = tokens.map((token) => parseNodes(token, voterCount)).filter((each) => each !== undefined);
     const kinds = tokens.flatMap((token) => MESSAGE_KINDS.filter((kind) => kind === token));
     const numbers = tokens.map(Number).filter((each) => !Number.isNaN(each));
-    assert(nodeGroups.length + kinds.length + numbers.length === tokens.length, `Cannot read "${phrase}"`);
+    assert(nodeGroups.length + kinds.length + numbers.length === tokens.length, `Cannot parse the step "${phrase}"`);
     const [amount = 1] = numbers;
     const otherNodes = nodeGroups.slice(1).flat();
     if (kinds.length === 0) kinds.push('append');
@@ -104,14 +104,15 @@ export const SCENARIOS: readonly Scenario[] = [
     steps: `dropTo a heartbeat append, wait 3, propose leader, wait 1, heal, wait 0.3, elect a, wait 1`,
   },
   {
-    // The same node leads twice, with another leader in between, and its old messages arrive late.
+    // The ABA problem: the same node is leader twice, with another leader in between, and messages from its first term arrive
+    // during its second.
     name: 'aba append',
     steps: `elect a, wait 0.4, hold b, propose a 3, wait 0.2, isolate a, elect z, wait 0.8
       propose leader 2, wait 0.3, join a, wait 0.3, elect a, release b, wait 0.4
       replay append, replay appendReply, wait 0.4, heal`,
   },
   {
-    // A node that missed committed entries campaigns while the nodes that have them are busy.
+    // A node that missed committed entries campaigns while the leader is paused.
     name: 'lagging candidate',
     steps: `isolate a, propose leader 4, wait 0.5, pause leader, join a, wait 1.1
       elect a, wait 0.5, elect a, wait 0.5, heal`,
@@ -132,14 +133,14 @@ export const SCENARIOS: readonly Scenario[] = [
     // The `timeoutNow` message of a leadership transfer is dropped, and is replayed long after the leader has aborted the
     // transfer.
     name: 'late transfer',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, wait 0.5, dropTo z timeoutNow, transfer a z, wait 2.2, dropTo a vote, replay timeoutNow, wait 0.15
       propose leader, read a, wait 0.3, read a, heal`,
   },
   {
     // After a leadership transfer, the old leader is the last to learn of the new one.
     name: 'unnoticed leadership transfer',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, wait 0.5, propose a 2, wait 0.2, dropTo a vote, transfer a z, wait 0.1
       propose leader, read a, wait 0.3, heal`,
   },
@@ -162,9 +163,9 @@ export const SCENARIOS: readonly Scenario[] = [
       propose leader, wait 0.3, pause leader, join a, wait 1, elect a, wait 0.6, heal`,
   },
   {
-    // The responses that grant a lease arrive late, and no newer ones follow. Then the leader is paused.
+    // The heartbeat responses that extend the leader's lease arrive late, and no newer ones follow. Then the leader is paused.
     name: 'late lease',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, wait 0.4, hold a, wait 0.1, dropFrom a heartbeat append, wait 0.5, release a, wait 0.1, pause a, wait 0.3
       elect b, elect c, wait 0.8, propose leader, wait 0.2, heal`,
   },
@@ -172,23 +173,23 @@ export const SCENARIOS: readonly Scenario[] = [
     // The leader has the slowest allowed clock, and the others have the fastest. The lease must still end before the followers
     // may vote again.
     name: 'slow clock',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, slowClock a, fastClock b+, wait 0.6, isolate a, wait 0.3, elect b, elect c, wait 1.2
       propose leader, read a, wait 0.2, heal`,
   },
   {
     // All followers restart at once, and forget that they must withhold their votes during the lease.
     name: 'followers restart during a lease',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, wait 0.5, crash b+, start b+, isolate a, wait 0.1, elect b, wait 0.5
       propose leader, read a, wait 0.3, heal`,
   },
   {
-    // A candidate's vote requests are lost. A voter that is still bound by the lease learns the candidate's term from another
-    // message, and then campaigns. The repeated short waits add up to enough time for the voter to request votes, but not enough
-    // for the leader to step down.
+    // A candidate's vote requests are lost. Another voter, which must still withhold its vote because of the leader's lease,
+    // learns the candidate's term from a different message and then campaigns. The short waits add up to enough time for that
+    // voter to request votes, but not enough for the leader to step down.
     name: 'term without a vote',
-    isForLeases: true,
+    requiresLeaseReads: true,
     steps: `elect a, wait 0.5, dropFrom b vote voteReply, dropTo a vote, transfer a b, wait 0.05
       only a c+, dropTo c+ heartbeat append vote, wait 0.3, wait 0.3, wait 0.3, wait 0.3, wait 0.3, stopDropping c+, wait 0.2
       hold a, replay voteReply, replay voteReply, stopDropping b, wait 0.1, elect c, wait 0.5, heal`,
@@ -207,8 +208,8 @@ export const SCENARIOS: readonly Scenario[] = [
       read a 2, wait 0.5, heal, read a`,
   },
   {
-    // One node has many entries that no other has, and the new leader compacts its log, so a snapshot replaces the conflicting
-    // entries.
+    // One node has many entries that no other node has. The new leader compacts its log, so it must send a snapshot to replace
+    // those entries.
     name: 'snapshot replaces conflicting entries',
     steps: `elect a, wait 0.4, isolate a, propose a 6, elect b, wait 1.3, elect b, wait 0.4
       propose leader 8, wait 0.6, compact a+, heal, wait 0.8`,

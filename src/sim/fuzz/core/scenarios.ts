@@ -14,15 +14,15 @@ import type { FaultContext } from './fault-context.ts';
  * no other node campaigns first.
  */
 const ELECTION_ATTEMPTS = 12;
-const ELECTION_RETRY_TIMEOUTS = 0.13;
-/** A replay chooses from this many of the newest messages. */
+const ELECTION_RETRY_INTERVAL = 0.13;
+/** A `replay` step picks the messages to deliver again from this many of the most recent messages. */
 const REPLAY_CANDIDATES_MAX = 12;
 
 /** Plays a random scenario with random mutations, and returns a description for the trace. */
 export function playScenario(context: FaultContext): string {
   const { random, cluster } = context;
-  const isForLeases = cluster.plan.raft.leaseReads === true && random.chance(0.5);
-  const candidates = SCENARIOS.filter((each) => (each.isForLeases === true) === isForLeases);
+  const requiresLeaseReads = cluster.plan.raft.leaseReads === true && random.chance(0.5);
+  const candidates = SCENARIOS.filter((each) => (each.requiresLeaseReads === true) === requiresLeaseReads);
   const scenario = random.pick(candidates);
   // The voters come first, because the letters in a scenario refer to voters.
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memoryLog;
@@ -38,14 +38,14 @@ export function playScenario(context: FaultContext): string {
   return `play ${scenario.name} in ${steps.length} steps`;
 }
 
-/** An effect on a node, to be undone later. */
-interface Effect {
+/** A fault that a step has applied to a node, with the function that undoes it. */
+interface ActiveFault {
   readonly node: Replica;
-  readonly kind: 'cut' | 'hold' | 'mute' | 'other';
+  readonly kind: 'cut' | 'hold' | 'drop' | 'other';
   readonly undo: () => void;
 }
 
-/** Plays one scenario, and undoes its effects at the end. */
+/** Plays one scenario, and undoes its faults at the end. */
 class ScenarioPlayer {
   readonly #context: FaultContext;
   readonly #nodes: readonly Replica[];
@@ -63,10 +63,10 @@ class ScenarioPlayer {
     hold: (node) => this.#changeLinks(node, 'hold', isTo(node), (link, delta) => link.hold(delta)),
     release: (node) => this.#heal(node, 'hold'),
     dropTo: (node, { messageKind }) =>
-      this.#changeLinks(node, 'mute', isTo(node), (link, delta) => link.mute(messageKind, delta)),
+      this.#changeLinks(node, 'drop', isTo(node), (link, delta) => link.dropKind(messageKind, delta)),
     dropFrom: (node, { messageKind }) =>
-      this.#changeLinks(node, 'mute', isFrom(node), (link, delta) => link.mute(messageKind, delta)),
-    stopDropping: (node) => this.#heal(node, 'mute'),
+      this.#changeLinks(node, 'drop', isFrom(node), (link, delta) => link.dropKind(messageKind, delta)),
+    stopDropping: (node) => this.#heal(node, 'drop'),
     crash: (node) => this.#context.cluster.crash(node, this.#context.random.int(0, node.disk.pendingCount)),
     start: (node) => {
       if (node.raft === undefined) this.#context.cluster.start(node);
@@ -74,19 +74,19 @@ class ScenarioPlayer {
     pause: (node) => {
       const { cluster, random } = this.#context;
       cluster.pause(node);
-      this.#activeEffects.push({ node, kind: 'other', undo: () => cluster.resume(node, random.chance(0.3)) });
+      this.#activeFaults.push({ node, kind: 'other', undo: () => cluster.resume(node, random.chance(0.3)) });
     },
     resume: (node) => this.#context.cluster.resume(node, false),
     compact: (node) => this.#context.cluster.compact(node, 0),
     stallDisk: (node) => {
       node.isDiskStalled = true;
-      this.#activeEffects.push({ node, kind: 'other', undo: () => this.#context.cluster.unblockDisk(node) });
+      this.#activeFaults.push({ node, kind: 'other', undo: () => this.#context.cluster.unblockDisk(node) });
     },
     resumeDisk: (node) => this.#context.cluster.unblockDisk(node),
     slowClock: (node) => this.#setClockDrift(node, -1),
     fastClock: (node) => this.#setClockDrift(node, 1),
   };
-  #activeEffects: Effect[] = [];
+  #activeFaults: ActiveFault[] = [];
 
   constructor(context: FaultContext, nodes: readonly Replica[]) {
     this.#context = context;
@@ -98,7 +98,7 @@ class ScenarioPlayer {
     for (let i = startIndex; i < steps.length; i++) {
       const step = at(steps, i);
       if (step.verb === 'wait') {
-        const ms = step.amount * this.#context.unitMs * (0.5 + this.#context.random.fraction());
+        const ms = step.amount * this.#context.electionMs * (0.5 + this.#context.random.fraction());
         return this.#context.after(ms, () => this.play(steps, i + 1));
       }
       defined(this.#stepHandlers[step.verb], `step ${step.verb}`)(this.#resolveNode(step.target ?? 0), step);
@@ -116,7 +116,7 @@ class ScenarioPlayer {
 
   #sendRequests(node: Replica, kind: 'propose' | 'read', count: number): void {
     const { cluster, random } = this.#context;
-    cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
+    cluster.sendRequests(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
   }
 
   /** Cuts all links of a node, except those to `peers`. */
@@ -137,7 +137,7 @@ class ScenarioPlayer {
     if (attemptsLeft === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
       this.#context.cluster.enqueueInput(node, { kind: 'campaign' });
-    this.#context.after(this.#context.unitMs * ELECTION_RETRY_TIMEOUTS, () => this.#elect(node, attemptsLeft - 1));
+    this.#context.after(this.#context.electionMs * ELECTION_RETRY_INTERVAL, () => this.#elect(node, attemptsLeft - 1));
   }
 
   /**
@@ -146,7 +146,7 @@ class ScenarioPlayer {
    */
   #changeLinks(
     node: Replica,
-    kind: Effect['kind'],
+    kind: ActiveFault['kind'],
     isSelected: (link: CoreLink) => boolean,
     change: (link: CoreLink, delta: 1 | -1) => void,
   ): void {
@@ -155,16 +155,16 @@ class ScenarioPlayer {
     const undo = (): void => {
       for (const link of links) change(link, -1);
     };
-    this.#activeEffects.push({ node, kind, undo });
+    this.#activeFaults.push({ node, kind, undo });
   }
 
-  /** Undoes the effects of one kind on one node. Without arguments, it undoes all effects. */
-  #heal(node?: Replica, kind?: Effect['kind']): void {
-    const isSelected = (effect: Effect): boolean =>
-      node === undefined || (effect.node === node && effect.kind === kind);
-    const selectedEffects = this.#activeEffects.filter(isSelected);
-    this.#activeEffects = this.#activeEffects.filter((effect) => !isSelected(effect));
-    for (const { undo } of selectedEffects) undo();
+  /** Undoes the faults of one kind on one node. Without arguments, it undoes all faults. */
+  #heal(node?: Replica, kind?: ActiveFault['kind']): void {
+    const isSelected = (fault: ActiveFault): boolean =>
+      node === undefined || (fault.node === node && fault.kind === kind);
+    const selectedFaults = this.#activeFaults.filter(isSelected);
+    this.#activeFaults = this.#activeFaults.filter((fault) => !isSelected(fault));
+    for (const { undo } of selectedFaults) undo();
   }
 
   #resolveNode(nodeRef: NodeRef): Replica {

@@ -1,6 +1,6 @@
 /**
  * Checks availability. A leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) must step down in
- * time. A replica that is in contact with a live leader must not help to depose it (thesis §4.2.3, §9.6). The checks skip cases
+ * time. A follower that has recently heard from its leader must not grant a pre-vote (thesis §4.2.3, §9.6). The checks skip cases
  * in which the timing or the order of events is uncertain.
  */
 import { at } from '../../../lib/assert.ts';
@@ -22,10 +22,10 @@ interface ContactRecord {
   /** The time of each peer's last response in the leader's term, indexed by id - 1. */
   readonly lastResponseMs: number[];
   /**
-   * Time limits are measured from this time at the earliest. It is reset when the node is elected or resumes from a pause, for
-   * example.
+   * The time at which the node's deadlines were last reset, for example because it was elected or resumed from a pause. Time that
+   * passed before then does not count toward a deadline.
    */
-  deadlineStartMs: number;
+  lastResetMs: number;
   /** The time of the last message from the leader of `leaderContactTerm`, or -Infinity if there was none. */
   leaderContactMs: number;
   leaderContactTerm: Term;
@@ -41,7 +41,7 @@ export class StabilityChecker {
   constructor(nodeCount: number) {
     this.#contacts = Array.from({ length: nodeCount }, () => ({
       lastResponseMs: Array.from({ length: nodeCount }, () => -Infinity),
-      deadlineStartMs: -Infinity,
+      lastResetMs: -Infinity,
       leaderContactMs: -Infinity,
       leaderContactTerm: 0,
       mustRejectPreVote: false,
@@ -52,7 +52,7 @@ export class StabilityChecker {
   recordStart(node: Replica, nowMs: number): void {
     const contact = this.#getContact(node.id);
     contact.leaderContactMs = -Infinity;
-    contact.deadlineStartMs = nowMs;
+    contact.lastResetMs = nowMs;
     contact.pendingWrites = [];
   }
 
@@ -68,12 +68,15 @@ export class StabilityChecker {
     pendingWrites.splice(0, durableCount);
   }
 
-  /** Restarts the time limits of a node, after a pause or while its disk is full. */
+  /** Resets the deadlines of a node. This is called after a pause, and while the node's disk is full. */
   resetDeadlines(node: Replica, nowMs: number): void {
-    this.#getContact(node.id).deadlineStartMs = nowMs;
+    this.#getContact(node.id).lastResetMs = nowMs;
   }
 
-  /** Records a message that a node receives. `isOnlyInput` is true if the message is the only input of the turn. */
+  /**
+   * Records a message that a node receives. `isOnlyInput` is true if the message is the only input of its batch. Only then is the
+   * node's role known to be current, because an earlier input of the batch could have changed the role.
+   */
   recordMessage(node: Replica, message: Message, nowMs: number, isOnlyInput: boolean, electionMs: number): void {
     const contact = this.#getContact(node.id);
     const isKnownFollower = isOnlyInput && node.role === 'follower';
@@ -97,16 +100,15 @@ export class StabilityChecker {
       contact.leaderContactMs = -Infinity;
       if (event.to === 'leader') {
         contact.lastResponseMs.fill(-Infinity);
-        contact.deadlineStartMs = nowMs;
+        contact.lastResetMs = nowMs;
       }
     }
     // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
-    if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce')
-      contact.deadlineStartMs = nowMs;
+    if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce') contact.lastResetMs = nowMs;
     if (event.kind === 'vote' && event.isPreVote && event.granted && contact.mustRejectPreVote)
       fail(
         'availability',
-        `n${node.id} helps n${event.candidate} to depose the leader of term ${contact.leaderContactTerm}, which it has just heard from`,
+        `n${node.id} granted a pre-vote to n${event.candidate}, although it had just heard from the leader of term ${contact.leaderContactTerm}`,
       );
   }
 
@@ -114,15 +116,16 @@ export class StabilityChecker {
    * Checks a leader whose timer has fired. A majority must have responded recently, and the leader's disk must have finished its
    * writes.
    */
-  checkTick(node: Replica, nowMs: number, config: CoreSettings, timerLateMs: number): void {
+  checkTick(node: Replica, nowMs: number, settings: CoreSettings, timerLateMs: number): void {
     if (node.role !== 'leader' || node.isPaused) return;
-    // A leader with a full disk may stay leader if the other nodes could not form a majority that can write.
-    if (!node.isDiskFull) this.#checkDisk(node, nowMs, config, timerLateMs);
-    if (config.checkQuorum === false) return;
-    const { lastResponseMs, deadlineStartMs } = this.#getContact(node.id);
-    const allowedMs = config.electionMs + SLACK_HEARTBEATS * (config.heartbeatMs + timerLateMs);
+    // A leader with a full disk is exempt, because it need not step down if the other nodes cannot form a majority with free disk
+    // space.
+    if (!node.isDiskFull) this.#checkDisk(node, nowMs, settings, timerLateMs);
+    if (settings.checkQuorum === false) return;
+    const { lastResponseMs, lastResetMs } = this.#getContact(node.id);
+    const allowedMs = settings.electionMs + SLACK_HEARTBEATS * (settings.heartbeatMs + timerLateMs);
     const hasResponded = (id: NodeId): boolean =>
-      id === node.id || nowMs - Math.max(at(lastResponseMs, id - 1), deadlineStartMs) <= allowedMs;
+      id === node.id || nowMs - Math.max(at(lastResponseMs, id - 1), lastResetMs) <= allowedMs;
     if (isQuorum(node.memoryLog.config, hasResponded)) return;
     fail(
       'availability',
@@ -131,13 +134,13 @@ export class StabilityChecker {
   }
 
   /** Checks that a leader with a stalled disk has stepped down. The check is skipped if no other node could become leader. */
-  #checkDisk(node: Replica, nowMs: number, config: CoreSettings, timerLateMs: number): void {
-    const { pendingWrites, deadlineStartMs } = this.#getContact(node.id);
+  #checkDisk(node: Replica, nowMs: number, settings: CoreSettings, timerLateMs: number): void {
+    const { pendingWrites, lastResetMs } = this.#getContact(node.id);
     const [oldestWrite] = pendingWrites;
     const { config: members } = node.memoryLog;
     if (oldestWrite === undefined || listPossibleSuccessors(members, node.id).length === 0) return;
-    const waitedMs = nowMs - Math.max(oldestWrite.issuedMs, deadlineStartMs);
-    if (waitedMs <= config.storageStallMs + SLACK_HEARTBEATS * (config.heartbeatMs + timerLateMs)) return;
+    const waitedMs = nowMs - Math.max(oldestWrite.issuedMs, lastResetMs);
+    if (waitedMs <= settings.storageStallMs + SLACK_HEARTBEATS * (settings.heartbeatMs + timerLateMs)) return;
     fail(
       'availability',
       `n${node.id} still leads term ${node.term}, but its disk has not finished a write for ${Math.round(waitedMs)} ms`,

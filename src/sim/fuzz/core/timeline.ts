@@ -35,7 +35,7 @@ export class Timeline {
       this.nowMs = untilMs;
       return false;
     }
-    // A script may have advanced the time without events.
+    // A test script may have advanced `nowMs` past this event, and time must not go backwards.
     this.nowMs = Math.max(this.nowMs, atMs);
     this.eventCount += 1;
     if (this.eventCount > EVENTS_MAX)

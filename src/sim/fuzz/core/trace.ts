@@ -30,13 +30,13 @@ export function formatOutcome(outcome: RequestOutcome): string {
     case 'exhaustion':
       return reason.mayCommit ? 'unknown: no majority can write' : 'rejected: no majority can write';
     case 'transferring':
-      return `rejected: leadership goes to n${reason.to}`;
+      return `rejected: leadership is being transferred to n${reason.to}`;
     case 'invalidTarget':
       return `rejected: ${reason.problem} n${reason.node}`;
     case 'transferAborted':
       return `rejected: n${reason.to} did not take over`;
     case 'tooManyReads':
-      return `rejected: ${reason.readsMax} reads wait`;
+      return `rejected: ${reason.readsMax} reads are already waiting`;
     case 'lostLeadership':
       return reason.mayCommit ? 'unknown: leadership lost, it may commit' : 'rejected: leadership lost';
     default:

@@ -1,4 +1,4 @@
-/** Transfers snapshots between simulated nodes, and keeps those that have arrived. */
+/** Transfers snapshots between simulated nodes, and stores the received snapshots until a write installs them. */
 import { defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { Input, Write } from '../../../raft/messages.ts';
@@ -15,7 +15,7 @@ import type { Timeline } from './timeline.ts';
 type EnqueueInput = (node: Replica, input: Input, delayMs: number) => void;
 
 export class SnapshotTransfers {
-  readonly #plan: Pick<CorePlan, 'transferMs' | 'transferFailureChance'>;
+  readonly #plan: Pick<CorePlan, 'snapshotTransferMsMax' | 'snapshotTransferFailureChance'>;
   readonly #network: CoreNetwork;
   readonly #time: Timeline;
   readonly #enqueueInput: EnqueueInput;
@@ -23,7 +23,7 @@ export class SnapshotTransfers {
   readonly #receivedSnapshots: Map<LogIndex, ModelSnapshot> = new Map();
 
   constructor(
-    plan: Pick<CorePlan, 'transferMs' | 'transferFailureChance'>,
+    plan: Pick<CorePlan, 'snapshotTransferMsMax' | 'snapshotTransferFailureChance'>,
     network: CoreNetwork,
     time: Timeline,
     enqueueInput: EnqueueInput,
@@ -39,7 +39,7 @@ export class SnapshotTransfers {
   }
 
   /** Returns the snapshot that a write installs, if any. */
-  findInstalled(write: Write): ModelSnapshot | undefined {
+  findInstalledSnapshot(write: Write): ModelSnapshot | undefined {
     if (write.snapshot === undefined) return undefined;
     const { position } = write.snapshot;
     return defined(this.#receivedSnapshots.get(position.index), 'a snapshot that arrived');
@@ -47,14 +47,14 @@ export class SnapshotTransfers {
 
   /** Sends the newest snapshot of `node` to `peer`, and reports the result to the sender's core. */
   send(node: Replica, peer: Replica): void {
-    const { transferMs, transferFailureChance } = this.#plan;
+    const { snapshotTransferMsMax, snapshotTransferFailureChance } = this.#plan;
     const link = this.#network.link(node.id, peer.id);
     const { term, bootId } = node;
     const { snapshot } = node.disk;
     const { position, config } = snapshot;
     const { disk } = peer;
-    const delayMs = link.pickLatencyMs() + transferMs * link.random.fraction();
-    const isLost = link.cutCount > 0 || link.random.chance(Math.max(transferFailureChance, link.loss));
+    const delayMs = link.pickLatencyMs() + snapshotTransferMsMax * link.random.fraction();
+    const isLost = link.cutCount > 0 || link.random.chance(Math.max(snapshotTransferFailureChance, link.lossChance));
     const deliver = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
       this.storeReceived(snapshot);
@@ -66,7 +66,7 @@ export class SnapshotTransfers {
       if (node.bootId === bootId)
         this.#enqueueInput(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
     });
-    if (!isLost && link.random.chance(link.duplication))
+    if (!isLost && link.random.chance(link.duplicationChance))
       this.#time.schedule(delayMs * (1 + 10 * link.random.fraction()), deliver);
   }
 }

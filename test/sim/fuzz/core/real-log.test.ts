@@ -4,7 +4,7 @@ import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
-import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/recovery-check.ts';
+import { compareLogs, syncModelAfterPowerCut } from '../../../../src/sim/fuzz/core/recovery-check.ts';
 import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
@@ -76,7 +76,7 @@ class Follower {
   restart(): void {
     const { node } = this;
     this.realLog.cutPower(node.disk.listPendingUpTo(Infinity));
-    adoptLog(node, this.realLog, this.checker);
+    syncModelAfterPowerCut(node, this.realLog, this.checker);
     node.disk.dropPending();
     node.memoryLog = node.disk.log.copy();
     this.#term = Math.max(this.#term, node.disk.hardState.term) + 1;
@@ -97,7 +97,7 @@ function runRandomWrites(seed: string, hooksUnderTest = SAFETY_HOOKS): void {
     if (random.chance(0.7)) follower.sync();
     if (random.chance(0.2)) follower.compact();
     if (random.chance(0.1)) follower.restart();
-    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.realLog.tryRestart());
+    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.realLog.recoverFromDiskCopy());
   }
 }
 
@@ -117,7 +117,7 @@ describe('the model of the log', () => {
     const follower = new Follower('bad');
     while (follower.node.memoryLog.lastIndex < 2) follower.write();
     follower.sync();
-    const { hardState, entries } = follower.realLog.tryRestart();
+    const { hardState, entries } = follower.realLog.recoverFromDiskCopy();
     const differentEntry = makeEntry({
       index: 1,
       term: 1,
@@ -153,7 +153,7 @@ describe('the comparison detects a log', () => {
     disk.submit(write, { position, hash: 1, config: initialConfig });
     expect(realLog.write(disk.listPendingUpTo(2))).toBe(true);
     while (disk.pendingCount > 0) disk.syncOldest();
-    expect(() => compareLogs(node, realLog.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
+    expect(() => compareLogs(node, realLog.recoverFromDiskCopy())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
   it('that stores a commit index before its entries', () => {
@@ -172,7 +172,9 @@ describe('the comparison detects a log', () => {
     node.disk.syncOldest();
     realLog.cutPower([]);
     realLog.recoveredState = { ...realLog.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, realLog, checker)).toThrow('its commit index is 1, but that entry is not committed');
+    expect(() => syncModelAfterPowerCut(node, realLog, checker)).toThrow(
+      'its commit index is 1, but that entry is not committed',
+    );
   });
 });
 
