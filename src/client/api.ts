@@ -174,7 +174,7 @@ export interface ClusterClient {
    * @throws OxideError the same codes as {@link set}
    * @example
    * const isFirst = await client.cas('owner', null, 'ada');
-   * const isHandedOver = await client.cas('owner', 'ada', 'bob');
+   * const areFilesTaken = await client.cas('owner', 'ada', 'bob');
    */
   cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean>;
   /**

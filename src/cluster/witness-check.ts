@@ -75,7 +75,7 @@ function findNewestConfig(fs: FileSystem, walDirectory: string, mustDecode: bool
       const record = decodeLogRecord(type, payload);
       return typeof record !== 'string' && replayRecord(replay, record) === undefined;
     });
-    if (!isReplayed || segment.faults.length > 0) break;
+    if (!isReplayed || segment.problems.length > 0) break;
   }
   return replay.entries.findLast(({ kind }) => kind === 'config');
 }

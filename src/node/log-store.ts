@@ -155,8 +155,8 @@ export class LogStore {
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // Every segment but the first must begin with a base record. The current segment may have no record yet, because it is
     // new, or because a write failed or the node crashed right after the segment's header was written.
-    const { segment, firstSegment } = this.#wal;
-    if (segment > firstSegment && !this.#lastIndexBySegment.has(segment))
+    const { currentSegment, firstSegment } = this.#wal;
+    if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment))
       this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
     if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
@@ -204,8 +204,11 @@ export class LogStore {
   /** @param lastIndex the highest log index in the record */
   #append(type: number, payload: readonly Uint8Array[], lastIndex: LogIndex = 0): void {
     this.#wal.append(type, 0, payload);
-    const { segment } = this.#wal;
-    this.#lastIndexBySegment.set(segment, Math.max(this.#lastIndexBySegment.get(segment) ?? 0, lastIndex));
+    const { currentSegment } = this.#wal;
+    this.#lastIndexBySegment.set(
+      currentSegment,
+      Math.max(this.#lastIndexBySegment.get(currentSegment) ?? 0, lastIndex),
+    );
   }
 }
 

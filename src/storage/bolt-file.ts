@@ -4,11 +4,11 @@
  *
  *   page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of overflow pages u32;
  *                 then `count` elements, followed by their keys and values
- *   leaf element  flags u32 (1: its value is a bucket), offset of the key from this element u32, length of the key u32, and of the value u32
- *   branch        offset u32, length of the key u32, page u64: the first key below that page
+ *   leaf element  flags u32 (1: its value is a bucket), offset of the key from this element u32, key length u32, value length u32
+ *   branch        key offset u32, key length u32, child page u64; the key is the first key in the child's subtree
  *   bucket        root page u64, sequence u64: each bucket is a separate tree
- *   meta          magic u32, version u32, page size u32, flags u32, root bucket 16, free list u64, number of pages u64, transaction u64,
- *                 FNV-1a of all this u64
+ *   meta          magic u32, version u32, page size u32, flags u32, root bucket (16 bytes), free list u64, number of pages u64, transaction u64,
+ *                 FNV-1a checksum of the preceding fields u64
  *
  * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all key-values
  * twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in memory.
@@ -55,7 +55,7 @@ export interface BoltPart {
   readonly remainingBytes: number;
 }
 
-/** Generates a bbolt file in short steps, some of which yield no part. The buckets must be sorted by name. */
+/** Generates a bbolt file in short steps. A step yields undefined if no part is ready yet. The buckets must be sorted by name. */
 export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
   const pageCounter = new PageWriter();
   const root = yield* writeBuckets(pageCounter, buckets);
@@ -92,6 +92,7 @@ function* writeBuckets(
   return rootTree.finish();
 }
 
+/** What the values in a page are: plain bytes, bucket headers (in the root tree), or the page numbers of children. */
 type PageContentKind = 'bytes' | 'bucket' | 'branch';
 
 /** Builds a B+ tree from sorted key-values. Each level has one open page, which is written when it is full. */
@@ -138,9 +139,9 @@ class TreeBuilder {
     this.#pageBytes = PAGE_HEADER_BYTES + carriedBytes;
   }
 
-  #writePage(keyValues: readonly BoltKeyValue[], bytes: number): number {
+  #writePage(keyValues: readonly BoltKeyValue[], contentBytes: number): number {
     const kind = this.#contentKind === 'branch' ? 'branch' : 'leaf';
-    return this.#pageWriter.add(kind, keyValues.length, bytes, (page) =>
+    return this.#pageWriter.add(kind, keyValues.length, contentBytes, (page) =>
       writeElements(page, this.#contentKind, keyValues),
     );
   }
@@ -172,9 +173,14 @@ class PageWriter {
   }
 
   /** Adds a page, followed by overflow pages if its content needs them. Returns its page number. */
-  add(kind: keyof typeof PAGE_FLAGS, elementCount: number, bytes: number, write: (page: Uint8Array) => void): number {
+  add(
+    kind: keyof typeof PAGE_FLAGS,
+    elementCount: number,
+    contentBytes: number,
+    write: (page: Uint8Array) => void,
+  ): number {
     const pageNumber = this.nextPageNumber;
-    const pageSpan = Math.ceil(bytes / PAGE_BYTES);
+    const pageSpan = Math.ceil(contentBytes / PAGE_BYTES);
     this.nextPageNumber += pageSpan;
     if (this.#layout === undefined) return pageNumber;
     const buffer = this.#allocate(pageSpan * PAGE_BYTES);
@@ -199,9 +205,9 @@ class PageWriter {
     return { bytes, remainingBytes: remainingPages * PAGE_BYTES };
   }
 
-  #allocate(bytes: number): Uint8Array {
+  #allocate(length: number): Uint8Array {
     const start = this.#partLength;
-    this.#partLength += bytes;
+    this.#partLength += length;
     if (this.#partLength > this.#partBuffer.length) {
       const largerBuffer = new Uint8Array(Math.max(this.#partLength, 2 * PART_BYTES));
       largerBuffer.set(this.#partBuffer.subarray(0, start));
@@ -250,8 +256,8 @@ function writeMeta(
 }
 
 /** Encodes a page number as the value of a branch element (8 bytes), or as a bucket whose sequence is 0 (16 bytes). */
-function encodePageNumber(pageNumber: number, bytes: 8 | 16): Uint8Array {
-  const value = new Uint8Array(bytes);
+function encodePageNumber(pageNumber: number, length: 8 | 16): Uint8Array {
+  const value = new Uint8Array(length);
   writeUint64(createView(value), 0, pageNumber);
   return value;
 }

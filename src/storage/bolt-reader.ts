@@ -65,7 +65,7 @@ export class BoltReader {
   }
 
   /** The total size of the pages. Any bytes after the last page are not counted. */
-  get bytes(): number {
+  get totalBytes(): number {
     return this.#meta.pageCount * this.#meta.pageBytes;
   }
 
@@ -78,7 +78,7 @@ export class BoltReader {
     const bucketEntry = this.#findBucket(bucket);
     if (bucketEntry === undefined) return;
     const { value, offset } = bucketEntry;
-    if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is cut off');
+    if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is truncated');
     const root = readUint64(createView(value), 0);
     // A small bucket is stored inline, as a page in the value.
     const inlinePage = { bytes: value.subarray(PAGE_HEADER_BYTES), offset: offset + PAGE_HEADER_BYTES };
@@ -103,7 +103,7 @@ export class BoltReader {
 
   *#walk({ bytes, offset }: Page, depth: number): IterableIterator<LocatedKeyValue> {
     const view = createView(bytes);
-    if (bytes.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a page is cut off');
+    if (bytes.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a page is truncated');
     const flags = view.getUint16(8, true);
     const count = view.getUint16(10, true);
     const isBranch = flags === PAGE_FLAGS.branch;
@@ -139,7 +139,10 @@ export class BoltReader {
     const offset = pageNumber * pageBytes;
     this.#pagesLeft -= 1;
     if (pageNumber < 2 || pageNumber >= pageCount || this.#pagesLeft < 0)
-      throw this.#createError(Math.min(offset, this.bytes), 'a page number is out of range, or the pages form a cycle');
+      throw this.#createError(
+        Math.min(offset, this.totalBytes),
+        'a page number is out of range, or the pages form a cycle',
+      );
     const header = this.#read(offset, PAGE_HEADER_BYTES);
     const pageSpan = 1 + createView(header).getUint32(12, true);
     this.#pagesLeft -= pageSpan - 1;

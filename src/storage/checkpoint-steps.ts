@@ -3,10 +3,11 @@ import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 
 /**
- * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. If the generator fails or
- * is aborted, it removes its files. The constructor runs the first step, which takes a view of the engine and opens the files.
+ * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. A generator that fails or
+ * is aborted must remove its own files. The constructor runs the first step, which captures the engine's current state and opens
+ * the files.
  */
-export class CheckpointSteps implements CheckpointWriter {
+export class StepwiseCheckpointWriter implements CheckpointWriter {
   writtenBytes: number = 0;
   readonly #steps: Generator<undefined, void>;
   #outcome: 'durable' | 'aborted' | undefined;

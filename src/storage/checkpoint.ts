@@ -1,15 +1,16 @@
 /**
- * The interface of checkpoint stores. A checkpoint is the durable state of the state machine at one position of the log. It
- * consists of the versions in the engine, and of text lines that hold everything else (sessions, leases, counters). The log
- * before a checkpoint can be compacted, and the checkpoint can be sent to other replicas.
+ * The interface of checkpoint stores. A checkpoint is the durable state of the state machine at one position of the log. It is
+ * what Raft calls a snapshot, and the two words mean the same here. It consists of the key versions in the storage engine, and of
+ * text lines that hold everything else (sessions, leases, counters). The log before a checkpoint can be compacted, and the
+ * checkpoint can be sent to other replicas.
  *
- * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
+ * `memory-store.ts` writes checkpoints to human-readable files. `lsm/lsm-store.ts` stores them as the tables of an LSM tree.
  */
 import { formatHex32 } from './wal/record.ts';
 import type { SnapshotFields, VerifyResult } from './snapshot-file.ts';
 import type { VersionEngine } from './version-engine.ts';
 
-/** A checkpoint without its versions, which are in the engine. */
+/** The parts of a checkpoint other than the key versions, which are stored in the engine. */
 export interface Checkpoint {
   /** The log position, the members, and any other fields given to {@link CheckpointStore.beginCheckpoint}. Readers must validate them. */
   readonly meta: SnapshotFields;
@@ -27,9 +28,9 @@ export interface CheckpointWriter {
    */
   advance(): boolean;
   /**
-   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. The checkpoint may be complete already,
-   * because `put` finishes it when the engine is under back-pressure (see `VersionEngine.pressurePercent`). In that case the
-   * checkpoint is kept, and remains the store's newest one.
+   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure, `VersionEngine.put` may
+   * already have finished the checkpoint (see `VersionEngine.pressurePercent`). In that case the call does nothing, and the
+   * finished checkpoint remains the store's newest one.
    */
   abort(): void;
 }
@@ -45,7 +46,8 @@ export interface SnapshotSource {
   verifyNext(): boolean;
   readonly crc32: number;
   /**
-   * Returns a new buffer with 1 byte to 64 KiB, starting at `offset`. Throws {@link CorruptionError} if the bytes are damaged.
+   * Returns a new buffer with the bytes that start at `offset`. Its length is between 1 byte and 64 KiB. Throws
+   * {@link CorruptionError} if the bytes are damaged.
    */
   read(offset: number): Uint8Array;
   close(): void;
@@ -75,7 +77,8 @@ export interface IncomingCheckpoint {
   /**
    * Verifies the next portion of the bytes on disk. All parts must have been received.
    *
-   * @throws CorruptionError if the checksum is correct but a version is invalid, in which case another transfer would not help
+   * @throws CorruptionError if a key version cannot be parsed although the checksum is correct. Repeating the transfer would not
+   * help then.
    */
   verify(): VerifyResult;
   /** `meta` and `state` are available only after verification has succeeded. */
@@ -89,7 +92,8 @@ export interface IncomingCheckpoint {
 
 export interface CheckpointStore {
   /**
-   * The engine stays the same object until the store is closed. After opening, it holds exactly the versions of {@link newestCheckpoint}.
+   * The storage engine. It is the same object until the store is closed. Right after the store is opened, the engine holds
+   * exactly the versions of {@link newestCheckpoint}.
    */
   readonly engine: VersionEngine;
   /** The newest durable checkpoint, or undefined if there is none. */
@@ -120,8 +124,8 @@ export interface CheckpointStore {
    */
   install(incoming: IncomingCheckpoint): Checkpoint;
   /**
-   * Removes files left over from earlier runs. Call it only after checking that there is no gap between the newest checkpoint and
-   * the log. If there is a gap, those files may be all that remains of a later checkpoint.
+   * Removes files left over from before the last restart. Call it only after checking that there is no gap between the newest
+   * checkpoint and the log. If there is a gap, those files may be all that remains of a later checkpoint.
    */
   removeOrphans(): void;
   close(): void;

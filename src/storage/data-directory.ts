@@ -35,7 +35,7 @@ export interface DataDirectoryOptions {
   /** If undefined, a directory of either engine is accepted, and a new directory uses `memory`. */
   readonly engine?: EngineKind | undefined;
   /** Creates the id of a new directory. It is called at most once. */
-  readonly createIncarnation: () => string;
+  readonly createDirectoryId: () => string;
 }
 
 /** The name prefix of lock files, which may be in a directory that is otherwise empty. */
@@ -107,7 +107,7 @@ export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undef
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory' } = options;
-  const identity = { cluster, nodeId, incarnation: options.createIncarnation() };
+  const identity = { cluster, nodeId, incarnation: options.createDirectoryId() };
   syncAncestors(fs, path);
   writeSealedJson(fs, path, IDENTITY_NAME, {
     ...identity,
@@ -141,7 +141,8 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   if (names.includes(IDENTITY_NAME)) return;
   const foreignName = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));
   if (foreignName === undefined) return;
-  // `snapshot restore` and `serve` create such directories.
+  // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have passed
+  // that parent by mistake.
   const nodeDirectory = names.toSorted().find((name) => /^node-\d+$/.test(name));
   if (nodeDirectory !== undefined)
     throw new StorageError(

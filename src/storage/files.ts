@@ -3,7 +3,7 @@ import { decodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import type { File, FileSystem } from './fs.ts';
 
-/** The name suffix of unfinished files, which may be removed at any start. */
+/** The name suffix of unfinished files. A node may remove such files whenever it starts. */
 export const TEMPORARY_SUFFIX = '.tmp';
 
 /** Opens a file, passes it to `callback`, and closes it afterwards. */
@@ -102,9 +102,9 @@ export function removeQuietly(fs: FileSystem, path: string): void {
 }
 
 /**
- * Syncs a directory. A failure is treated as permanent: it is rethrown without its cause, so that callers do not take it for
- * resource exhaustion and retry. The exception is a lack of file descriptors, because then the sync has not begun and may be
- * retried.
+ * Syncs a directory, and makes sure that callers do not retry a failed sync. Callers retry if the cause of an error is resource
+ * exhaustion, so the error is rethrown without its cause. Only a lack of file descriptors keeps its cause, because the sync has
+ * not begun in that case.
  */
 export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
   try {

@@ -1,7 +1,7 @@
 /**
- * The synchronous file system interface, and its implementation on the operating system. A node's thread blocks during a sync.
- * Meanwhile its inbox fills, and the next turn writes the whole batch with one sync (group commit). Fault injection and the
- * simulated disk implement the same interface. No other storage module imports `node:fs`.
+ * The synchronous file system interface, and its implementation with `node:fs`. A node's thread blocks during a sync. Meanwhile
+ * its inbox fills, and the node then writes the whole batch with one sync (group commit). Fault injection and the simulated disk
+ * implement the same interface. No other storage module imports `node:fs`.
  */
 import {
   closeSync,

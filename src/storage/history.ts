@@ -54,7 +54,7 @@ export class CompactionFilter {
   /** The key of the previous version. */
   #currentKey: string | undefined;
   /** Whether the remaining, older versions of the current key are dropped. */
-  #isKeyDone = false;
+  #dropsOlderVersions = false;
 
   constructor(compactedRevision: number) {
     this.#compactedRevision = compactedRevision;
@@ -64,24 +64,25 @@ export class CompactionFilter {
   shouldKeep(version: Version): boolean {
     if (version.key !== this.#currentKey) {
       this.#currentKey = version.key;
-      this.#isKeyDone = false;
+      this.#dropsOlderVersions = false;
       if (!isTombstone(version)) this.keyCount += 1;
     }
-    if (this.#isKeyDone) return false;
-    this.#isKeyDone = version.revision <= this.#compactedRevision;
-    return !this.#isKeyDone || !isTombstone(version);
+    if (this.#dropsOlderVersions) return false;
+    this.#dropsOlderVersions = version.revision <= this.#compactedRevision;
+    // The newest version at or below the compacted revision is kept, unless it is a tombstone.
+    return !this.#dropsOlderVersions || !isTombstone(version);
   }
 }
 
-/** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.freeze`. */
+/** Builds the history of an engine that holds all versions in memory. `batches` is the result of `MemoryEngine.freeze`. */
 export function* buildHistoryInMemory(
-  pieces: Iterable<readonly Version[]>,
+  batches: Iterable<readonly Version[]>,
   compactedRevision: number,
 ): Generator<undefined, History> {
   const filter = new CompactionFilter(compactedRevision);
   const keptVersions: Version[] = [];
-  for (const piece of pieces) {
-    for (const version of piece) if (filter.shouldKeep(version)) keptVersions.push(version);
+  for (const batch of batches) {
+    for (const version of batch) if (filter.shouldKeep(version)) keptVersions.push(version);
     yield undefined;
   }
   const versions = yield* sortInSteps(keptVersions, compareRevisions);

@@ -15,11 +15,15 @@ import { type SnapshotFields, SnapshotFile, type VerifyResult } from './snapshot
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';
 
-/** The file is synced before more than this many bytes are unsynced. A power cut may lose, tear or keep each unsynced write. */
+/**
+ * The maximum number of bytes that are written between two syncs. After a power cut, only this many bytes at the end of the file
+ * may be missing or torn.
+ */
 export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
 
-/** One step parses about 1 MiB of versions, and at most 2,048 of them, which takes a few milliseconds. */
+/** One verification step parses about this many bytes of key versions, which takes a few milliseconds. */
 const VERSION_BYTES_PER_STEP = 1024 * 1024;
+/** Each version counts as this many extra bytes, which limits a step to 2,048 versions. */
 const VERSION_OVERHEAD_BYTES = 512;
 
 const NAME_PATTERN = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})\.part$/;
@@ -47,7 +51,10 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   /** Whether the file is closed, or was handed over by {@link takeFile}. */
   #isReleased = false;
 
-  /** Resumes an earlier attempt in the directory, or begins a new one. Only one object may use a file at a time. */
+  /**
+   * Resumes an earlier transfer if its file is in the directory, and otherwise begins a new one. Only one object may use a file
+   * at a time.
+   */
   constructor(fs: FileSystem, directory: string, identity: SnapshotIdentity) {
     this.#fs = fs;
     this.identity = identity;
@@ -89,7 +96,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
 
   /** Parses the next versions, so that an invalid version is found before this snapshot replaces the node's current state. */
   #verifyVersions(file: SnapshotFile): VerifyResult {
-    this.#versions ??= readVersions(file.lines(), file.stateLines, this.state);
+    this.#versions ??= readVersions(file.lines(), file.stateLineCount, this.state);
     for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {
       const next = this.#versions.next();
       if (next.done === true) return { kind: 'valid' };

@@ -8,17 +8,20 @@
 import { assert } from '../lib/assert.ts';
 import type { KeyRange } from '../lib/key-range.ts';
 import { buildHistoryInMemory } from './history.ts';
-import { OpenIterator } from './open-iterator.ts';
+import { IteratorWithCleanup } from './open-iterator.ts';
 import { SortedKeys } from './sorted-keys.ts';
 import { type History, type EngineStats, type Version, type VersionEngine, isTombstone } from './version-engine.ts';
 
 /** The measured memory that a version takes besides its key and value. */
 const VERSION_OVERHEAD_BYTES = 320;
-/** Processing this many queue entries takes about two milliseconds, since they are scattered in memory. */
+/**
+ * The number of compaction queue entries that one step processes. This takes about two milliseconds, since the entries are
+ * scattered in memory.
+ */
 const DROPS_PER_STEP = 512;
-/** These limits keep the work for one piece of the result of `freeze` to about a millisecond. */
-const VERSIONS_PER_PIECE = 1024;
-const BYTES_PER_PIECE = 64 * 1024;
+/** `freeze` yields the versions in batches. These limits keep the work for one batch to about a millisecond. */
+const VERSIONS_PER_BATCH = 1024;
+const BYTES_PER_BATCH = 64 * 1024;
 /** The compaction queue is a list of blocks of this length, so that removing entries from its front copies little memory. */
 const BLOCK_LENGTH = 1024;
 
@@ -41,7 +44,7 @@ export class MemoryEngine implements VersionEngine {
   #versionCount = 0;
   #bytes = 0;
   #lastRevision = 0;
-  #lastSub = 0;
+  #lastSubRevision = 0;
   /** The highest revision that was passed to {@link compact}. */
   #compactedRevision = 0;
   /** Maps each open iterator to the lowest revision that it reads. */
@@ -69,7 +72,7 @@ export class MemoryEngine implements VersionEngine {
   put(version: Version): void {
     const { key, revision, sub } = version;
     assert(Number.isSafeInteger(revision) && revision > 0, 'Revision out of range');
-    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSubRevision);
     assert(isInOrder, 'Versions must be put in revision order');
     const previous = this.#newestByKey.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
@@ -77,7 +80,7 @@ export class MemoryEngine implements VersionEngine {
     this.#newestByKey.set(key, linkedVersion);
     if (previous === undefined) this.#keys.insert(key);
     this.#lastRevision = revision;
-    this.#lastSub = sub;
+    this.#lastSubRevision = sub;
     this.#updateCounters(linkedVersion, 1);
     if (previous !== undefined || isTombstone(linkedVersion)) this.#enqueueForCompaction(linkedVersion);
   }
@@ -127,14 +130,14 @@ export class MemoryEngine implements VersionEngine {
 
   /**
    * Returns an immutable view of the current state for a checkpoint. The view has exactly the versions that {@link compact} must
-   * keep, in the order of {@link changes}. It is split into pieces that take about equally long to produce, and some pieces may
-   * be empty.
+   * keep, ordered by key and newest first within each key. They are yielded in batches that take about equally long to produce.
+   * Some batches may be empty.
    */
   freeze(): IterableIterator<readonly Version[]> {
     const compactedRevision = this.#compactedRevision;
     return this.#trackIterator(
       compactedRevision,
-      this.#iterateFrozen(compactedRevision, this.#lastRevision, this.#lastSub),
+      this.#iterateFrozen(compactedRevision, this.#lastRevision, this.#lastSubRevision),
     );
   }
 
@@ -145,7 +148,7 @@ export class MemoryEngine implements VersionEngine {
   /**
    * Replaces the content, and ends all iterators. The compacted revision is reset to 0.
    *
-   * @param versions in the order of {@link changes}
+   * @param versions ordered by key, and newest first within each key
    */
   replace(versions: Iterable<Version>): void {
     this.clear();
@@ -179,12 +182,13 @@ export class MemoryEngine implements VersionEngine {
     this.#versionCount = 0;
     this.#bytes = 0;
     this.#lastRevision = 0;
-    this.#lastSub = 0;
+    this.#lastSubRevision = 0;
     this.#compactedRevision = 0;
   }
 
   /**
-   * Adds all versions of one key, given newest first. The versions that {@link put} would queue are pushed to `versionsToQueue`.
+   * Adds all versions of one key, given newest first. Those that belong in the compaction queue are appended to
+   * `versionsToQueue`.
    */
   #addKeyVersions(keyVersions: readonly Version[], versionsToQueue: LinkedVersion[]): void {
     let linkedVersion: LinkedVersion | undefined;
@@ -194,9 +198,9 @@ export class MemoryEngine implements VersionEngine {
       if (shouldQueue) versionsToQueue.push(linkedVersion);
       this.#updateCounters(linkedVersion, 1);
       const { revision, sub } = linkedVersion;
-      if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSub)) continue;
+      if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSubRevision)) continue;
       this.#lastRevision = revision;
-      this.#lastSub = sub;
+      this.#lastSubRevision = sub;
     }
     if (linkedVersion === undefined) return;
     assert(!this.#newestByKey.has(linkedVersion.key), 'The versions of a key must be adjacent');
@@ -223,12 +227,16 @@ export class MemoryEngine implements VersionEngine {
     }
   }
 
-  *#iterateFrozen(compactedRevision: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
-    let piece: Version[] = [];
+  *#iterateFrozen(
+    compactedRevision: number,
+    lastRevision: number,
+    lastSubRevision: number,
+  ): Iterator<readonly Version[]> {
+    let batch: Version[] = [];
     let visitedCount = 0;
     let bytes = 0;
-    // Keys may be added while the generator is suspended at its last `yield`. The outer loop therefore repeats until no key
-    // follows the last one visited. This keeps the number of pieces independent of when those keys were added.
+    // Keys may be added while the generator is suspended at the `yield` after the inner loop, so the outer loop scans again until
+    // it finds no further keys. The number of batches therefore does not depend on when those keys were added.
     for (let start = ''; ;) {
       for (const key of this.#keys.iterateFrom(start)) {
         start = `${key}\0`;
@@ -236,26 +244,26 @@ export class MemoryEngine implements VersionEngine {
         for (let isLast = false; !isLast; version = version?.previous) {
           // The newest version at or below the compacted revision is the last one needed.
           isLast = version === undefined || version.revision <= compactedRevision;
-          const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSub;
+          const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSubRevision;
           if (
             version !== undefined &&
             !isAfterFreeze &&
             (version.revision > compactedRevision || !isTombstone(version))
           ) {
-            piece.push(version);
+            batch.push(version);
             bytes += key.length + version.value.length;
           }
           visitedCount += 1;
-          if (visitedCount < VERSIONS_PER_PIECE && bytes < BYTES_PER_PIECE) continue;
-          yield piece;
-          piece = [];
+          if (visitedCount < VERSIONS_PER_BATCH && bytes < BYTES_PER_BATCH) continue;
+          yield batch;
+          batch = [];
           visitedCount = 0;
           bytes = 0;
         }
       }
       if (visitedCount === 0) return;
-      yield piece;
-      piece = [];
+      yield batch;
+      batch = [];
       visitedCount = 0;
       bytes = 0;
     }
@@ -263,7 +271,7 @@ export class MemoryEngine implements VersionEngine {
 
   /** @param lowestRevision the lowest revision that the iterator reads */
   #trackIterator<T>(lowestRevision: number, items: Iterator<T>): IterableIterator<T> {
-    const iterator = new OpenIterator(items, () => this.#openIterators.delete(iterator));
+    const iterator = new IteratorWithCleanup(items, () => this.#openIterators.delete(iterator));
     this.#openIterators.set(iterator, lowestRevision);
     return iterator;
   }

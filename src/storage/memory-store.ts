@@ -1,10 +1,11 @@
 /**
- * Stores checkpoints of the in-memory engine as human-readable files (snapshot-file.ts, version-lines.ts). Each contains the
- * whole state, and is written in slices from a frozen view of the engine. Opening the store reads the newest into memory.
+ * Stores checkpoints of the in-memory engine as human-readable files (snapshot-file.ts, version-lines.ts). Each file contains the
+ * whole state, and is written incrementally from a frozen view of the engine. Opening the store loads the newest file into
+ * memory.
  */
 import { assert } from '../lib/assert.ts';
 import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
-import { CheckpointSteps } from './checkpoint-steps.ts';
+import { StepwiseCheckpointWriter } from './checkpoint-steps.ts';
 import type {
   Checkpoint,
   CheckpointStore,
@@ -26,7 +27,7 @@ export class MemoryStore implements CheckpointStore {
   readonly isCheckpointDue: boolean = false;
   newestCheckpoint: Checkpoint | undefined;
   readonly #snapshots: SnapshotStore;
-  #writer: CheckpointSteps | undefined;
+  #writer: StepwiseCheckpointWriter | undefined;
 
   /**
    * Opens the store in an existing directory, and loads the newest checkpoint.
@@ -50,7 +51,7 @@ export class MemoryStore implements CheckpointStore {
     assert(this.#writer === undefined, 'Another checkpoint is being written');
     assert(meta.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
-    this.#writer = new CheckpointSteps(this.#write({ meta, state }));
+    this.#writer = new StepwiseCheckpointWriter(this.#write({ meta, state }));
     return this.#writer;
   }
 
@@ -101,8 +102,8 @@ export class MemoryStore implements CheckpointStore {
     this.engine.clear();
   }
 
-  *#formatLines(pieces: Iterable<readonly Version[]>): IterableIterator<readonly string[]> {
-    for (const versions of pieces) {
+  *#formatLines(batches: Iterable<readonly Version[]>): IterableIterator<readonly string[]> {
+    for (const versions of batches) {
       const lines = versions.map((version) => formatVersion(version));
       if (this.#writer !== undefined) for (const { length } of lines) this.#writer.writtenBytes += length;
       yield lines;
@@ -111,7 +112,7 @@ export class MemoryStore implements CheckpointStore {
 
   #load(file: SnapshotFile): Checkpoint {
     const state: string[] = [];
-    this.engine.replace(readVersions(file.lines(), file.stateLines, state));
+    this.engine.replace(readVersions(file.lines(), file.stateLineCount, state));
     return { meta: file.meta, state };
   }
 }

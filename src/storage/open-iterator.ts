@@ -2,12 +2,12 @@
  * An iterator that calls `onEnd` exactly once, when it is exhausted, throws, or is ended with `return()`. Unlike the `finally`
  * block of a generator, `onEnd` also runs if `return()` is called before the first `next()`.
  */
-export class OpenIterator<T> implements IterableIterator<T> {
+export class IteratorWithCleanup<T> implements IterableIterator<T> {
   readonly #items: Iterator<T>;
-  readonly #onEnd: (iterator: OpenIterator<T>) => void;
+  readonly #onEnd: (iterator: IteratorWithCleanup<T>) => void;
   #isOpen = true;
 
-  constructor(items: Iterator<T>, onEnd: (iterator: OpenIterator<T>) => void) {
+  constructor(items: Iterator<T>, onEnd: (iterator: IteratorWithCleanup<T>) => void) {
     this.#items = items;
     this.#onEnd = onEnd;
   }

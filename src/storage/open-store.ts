@@ -16,7 +16,7 @@ export interface OpenStoreOptions {
   /** The node's data directory. */
   readonly directory: string;
   readonly choice: StorageChoice;
-  /** Runs compactions on another thread. Without it, the LSM tree runs them on this thread, in slices. */
+  /** Runs compactions on another thread. If it is omitted, the LSM tree runs them incrementally on this thread. */
   readonly compactor?: Compactor | undefined;
 }
 

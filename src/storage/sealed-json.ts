@@ -1,8 +1,8 @@
 /**
- * Reads and atomically writes small JSON files that are sealed with a checksum. Such a file has one line, whose last field is the CRC-32 of all
- * bytes before it.
+ * Reads and atomically writes small JSON files that are protected by a checksum. Such a file has one line. Its last field, called
+ * the seal, is the CRC-32 of all bytes before that field:
  *
- *   {"format":3,…,"crc32":"1a2b3c4d"}
+ * `{"format":3,…,"crc32":"1a2b3c4d"}`
  */
 import { toLatin1, decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';

@@ -1,10 +1,10 @@
 /**
- * The format of snapshot files. They are verified and read in slices, so that a large one does not block the node. snapshot-store.ts
+ * The format of snapshot files. A file is verified and read in slices, so that a large file does not block the node. snapshot-store.ts
  * manages the files.
  *
  *   {"format":2,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
  *   …                                                      `stateLines` lines of state, then versions (version-lines.ts)
- *   {"end":true,"lines":56,"crc32":"0123abcd"}             the number of lines in between, and the CRC-32 of all earlier bytes
+ *   {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
  *
  * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an older version
  * of this program can report why it cannot read them.
@@ -103,7 +103,10 @@ export class SnapshotFile {
   /** The checksum of everything before the end line. */
   #bodyChecksum = 0;
   #lineCount = 0;
-  /** Whether the end line matches the bytes before it. If it does, any problem found later was not caused by the disk. */
+  /**
+   * Whether the checksum and the line count in the end line are correct. If they are, any problem found later was not caused by
+   * the disk.
+   */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
   #verifyResult: VerifyResult = { kind: 'inProgress' };
@@ -156,7 +159,7 @@ export class SnapshotFile {
   }
 
   /** The number of state lines. The lines after them are versions. */
-  get stateLines(): number {
+  get stateLineCount(): number {
     assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     const stateLines = this.#header?.['stateLines'];
     assert(isNatural(stateLines), 'Expected stateLines in the header');
@@ -171,11 +174,11 @@ export class SnapshotFile {
   read(offset: number): Uint8Array {
     assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a snapshot');
-    const slice = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
-    const start = slice * SNAPSHOT_SLICE_BYTES;
+    const sliceIndex = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
+    const start = sliceIndex * SNAPSHOT_SLICE_BYTES;
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
-    const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, slice));
-    if (checksum !== at(this.#checksums, slice + 1))
+    const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, sliceIndex));
+    if (checksum !== at(this.#checksums, sliceIndex + 1))
       throw new DiskDamageError(
         `${this.#errorPrefix}: the bytes from ${start} on have changed since they were verified`,
       );
@@ -258,13 +261,14 @@ export class SnapshotFile {
       return createDamagedResult(`it has ${lineCount} lines, expected ${String(endLine.fields['lines'])}`);
     this.#isIntact = true;
     if (this.#header === undefined || !hasPosition(this.#header))
-      return createDamagedResult('its first line names no index and term');
+      return createDamagedResult('its header has no valid index and term');
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
-      return createDamagedResult('its first line does not say how many lines are state');
+      return createDamagedResult('its header has an invalid format number or state line count');
     const { index, term } = this.#header;
     if (index !== (this.#expectedPosition.index ?? index))
-      return createDamagedResult(`its header names snapshot ${index}`);
-    if (term !== (this.#expectedPosition.term ?? term)) return createDamagedResult(`its header names term ${term}`);
+      return createDamagedResult(`its header has the unexpected index ${index}`);
+    if (term !== (this.#expectedPosition.term ?? term))
+      return createDamagedResult(`its header has the unexpected term ${term}`);
     return { kind: 'valid' };
   }
 }

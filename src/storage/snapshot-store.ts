@@ -18,7 +18,7 @@ export class SnapshotStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
 
-  /** Opens the store in an existing directory, and removes leftovers. */
+  /** Opens the store in an existing directory, and removes temporary files and obsolete incoming snapshots. */
   constructor(options: { readonly fs: FileSystem; readonly directory: string }) {
     this.#fs = options.fs;
     this.#directory = options.directory;
@@ -47,11 +47,11 @@ export class SnapshotStore {
   }
 
   /**
-   * Writes a snapshot in steps for {@link CheckpointSteps}, and then removes the previous snapshot. Only one may be written at a
+   * Writes a snapshot in steps for {@link StepwiseCheckpointWriter}, and then removes the previous snapshot. Only one snapshot may be written at a
    * time. After a failure the previous snapshot is unchanged.
    *
-   * @param state lines of well-formed text, without line breaks
-   * @param versions lines of the versions at `meta.index`; each list is written in one step
+   * @param state the serialized state machine, as lines of well-formed text without line breaks
+   * @param versions the encoded key-value versions, in batches of lines; each step writes one batch
    */
   *save(
     meta: SnapshotFields,
@@ -101,7 +101,7 @@ export class SnapshotStore {
     // An earlier attempt may have renamed the file already.
     if (this.#fs.exists(incoming.path))
       this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
-    // A failed sync is permanent, because a second sync might succeed without writing anything.
+    // A failed sync must not be retried, because a second sync might report success without writing anything.
     syncDirectoryOrFail(this.#fs, this.#directory);
     this.#removeOldSnapshots();
     return incoming.takeFile();

@@ -6,8 +6,8 @@ import { assert, at } from '../lib/assert.ts';
 
 /** A chunk with more keys than this is split in two. */
 const CHUNK_KEYS_MAX = 512;
-/** Adjacent chunks with at most this many keys together are joined, so that removals do not leave many small chunks. */
-const JOINED_KEYS_MAX = 256;
+/** Two adjacent chunks are merged if their total key count is at most this, so that removals do not leave many small chunks. */
+const MERGED_CHUNK_KEYS_MAX = 256;
 
 export class SortedKeys {
   /** Each key appears once, and keys ascend within and across chunks. No chunk is empty. */
@@ -24,7 +24,8 @@ export class SortedKeys {
       this.#chunks.push([key]);
       return;
     }
-    // Keys often arrive in ascending order. In that case a split leaves the left chunk full instead of halving it.
+    // Keys often arrive in ascending order. If an append overfills the last chunk, only the new key moves to a new chunk, so that
+    // the old chunk stays full.
     const isLastChunk = chunkIndex === this.#chunks.length - 1;
     const i = isLastChunk && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
     assert(chunk[i] !== key, 'The key is already in the set');
@@ -48,7 +49,7 @@ export class SortedKeys {
       return;
     }
     const next = this.#chunks[chunkIndex + 1];
-    if (next !== undefined && chunk.length + next.length <= JOINED_KEYS_MAX) {
+    if (next !== undefined && chunk.length + next.length <= MERGED_CHUNK_KEYS_MAX) {
       for (const movedKey of next) chunk.push(movedKey);
       this.#chunks.splice(chunkIndex + 1, 1);
     }

@@ -4,11 +4,11 @@
  * locks.
  *
  * Versions never change, and a revision is a consistent view: a read at revision r returns the newest version of each key at or
- * below r, whatever is written later. This holds once all changes of revision r are put, and until history is compacted above r.
+ * below r, whatever is written later. The view is valid from when all changes of revision r have been added until history is compacted past r.
  */
 import type { KeyRange } from '../lib/key-range.ts';
 
-/** A change of a key. */
+/** The state of a key after one put or delete. */
 export interface Version {
   readonly key: string;
   /** The revision of the change, from 1 to 2^53 - 1. A revision changes a key at most once. */
@@ -63,7 +63,10 @@ export type EngineStats =
       /** The size of the memtables that are being flushed. */
       readonly flushingBytes: number;
       readonly levels: readonly LevelStats[];
-      /** Describes the running compaction, such as "L0 4 + L1 6 → L1". It is undefined if none is running. */
+      /**
+       * Describes the running compaction. For example, "L0 4 + L1 6 → L1" merges 4 tables of level 0 and 6 tables of level 1 into
+       * level 1. It is undefined if no compaction is running.
+       */
       readonly compacting: string | undefined;
       readonly compactionsDone: number;
       readonly flushesDone: number;
@@ -92,8 +95,8 @@ export interface VersionEngine {
   /**
    * Yields the newest version of each key that exists at `revision`, in key order.
    *
-   * @param onSkip called for each version that the scan passes over. Which versions those are depends on the engine and on its
-   * compactions.
+   * @param onSkip called for each stored version that the scan reads but does not yield, such as a tombstone or an overwritten
+   * version. The calls may differ between replicas, because replicas remove compacted versions at different times.
    */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version>;
   /**
@@ -107,9 +110,11 @@ export interface VersionEngine {
    */
   compact(revision: number): void;
   /**
-   * Collects the versions that a compaction to `compactedRevision` would keep now, in revision order. `compactedRevision` must
-   * not be below the revision given to {@link compact}. Each step takes about a millisecond, and the caller must run the first
-   * step immediately. If the engine is closed or replaced before the last step, {@link History.keyCount} is too low.
+   * Collects, in revision order, the versions that would remain after a compaction to `compactedRevision`. That revision must not
+   * be below the one given to {@link compact}.
+   *
+   * Each step of the generator takes about a millisecond, and the caller must run the first step immediately. If the engine is
+   * closed or its content is replaced before the last step, the history is incomplete and {@link History.keyCount} is too low.
    */
   collectHistory(compactedRevision: number): Generator<undefined, History>;
   /**
@@ -124,8 +129,8 @@ export interface VersionEngine {
    */
   doBackgroundWork(): boolean;
   /**
-   * How much writes should be throttled, from 0 to 100. At 100, new writes should be rejected. Committed entries must still be
-   * put, and {@link put} then blocks for as long as the engine needs.
+   * How much writes should be throttled, from 0 to 100. At 100, new writes should be rejected. Entries that are already committed
+   * must still be applied, so {@link put} never rejects a version, but it may block.
    */
   readonly pressurePercent: number;
   readonly stats: EngineStats;

@@ -32,16 +32,20 @@ export function formatVersion({ key, value, revision, sub, created, version, lea
 }
 
 /**
- * Reads the lines of a checkpoint. It pushes the first `stateLines` lines to `state`, and yields the rest as versions.
+ * Reads the lines of a checkpoint. It pushes the first `stateLineCount` lines to `state`, and yields the rest as versions.
  *
  * @throws CorruptionError if a line is invalid or out of order
  */
-export function* readVersions(lines: Iterable<string>, stateLines: number, state: string[]): IterableIterator<Version> {
+export function* readVersions(
+  lines: Iterable<string>,
+  stateLineCount: number,
+  state: string[],
+): IterableIterator<Version> {
   let lineNumber = 0;
   let previous: Version | undefined;
   for (const line of lines) {
     lineNumber += 1;
-    if (lineNumber <= stateLines) {
+    if (lineNumber <= stateLineCount) {
       state.push(line);
       continue;
     }
@@ -65,7 +69,7 @@ export function parseVersion(line: string, lineNumber: number): Version {
   const { revision, sub, created = 0, version = 0, lease = '0' } = fields;
   const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
   const hasValidTypes =
-    isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLease(lease);
+    isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLeaseId(lease);
   if (key === undefined || value === undefined || !hasValidTypes)
     throw createCorruptionError(lineNumber, 'it is not a version');
   const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
@@ -77,7 +81,7 @@ export function parseVersion(line: string, lineNumber: number): Version {
   return parsed;
 }
 
-function isLease(value: unknown): value is string {
+function isLeaseId(value: unknown): value is string {
   return typeof value === 'string' && /^-?\d{1,19}$/.test(value) && BigInt(value) === BigInt.asIntN(64, BigInt(value));
 }
 

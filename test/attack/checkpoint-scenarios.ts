@@ -24,10 +24,10 @@ export const TINY_LSM_OPTIONS: LsmOptions = {
   tableBytesMax: 900,
   blockBytes: 512,
   cacheBytesMax: 4096,
-  level0Tables: 2,
+  level0CompactionTrigger: 2,
   level0TablesMax: 6,
   level1Bytes: 1500,
-  levelFactor: 3,
+  levelSizeMultiplier: 3,
   openTablesMax: 8,
 };
 

@@ -14,7 +14,7 @@ function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
     path: PATH,
     cluster: 'attacked',
     nodeId: 3,
-    createIncarnation: () => incarnation,
+    createDirectoryId: () => incarnation,
   });
 }
 

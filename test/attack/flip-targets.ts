@@ -141,7 +141,7 @@ function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
     path: DIRECTORY,
     cluster,
     nodeId: 1,
-    createIncarnation: () => 'incarnation',
+    createDirectoryId: () => 'incarnation',
   });
 }
 

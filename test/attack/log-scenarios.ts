@@ -31,11 +31,11 @@ function formatRecords(records: readonly TextRecord[]): string {
 
 function recover(fs: FileSystem): string {
   const { wal, records } = open(fs);
-  const { firstSegment, segment } = wal;
+  const { firstSegment, currentSegment } = wal;
   wal.close();
   const fileCount = fs.list(DIRECTORY).length;
-  if (fileCount !== segment - firstSegment + 1)
-    throw new Violation(`${fileCount} files found, expected only segments ${firstSegment} to ${segment}`);
+  if (fileCount !== currentSegment - firstSegment + 1)
+    throw new Violation(`${fileCount} files found, expected only segments ${firstSegment} to ${currentSegment}`);
   return formatRecords(records);
 }
 
@@ -52,7 +52,7 @@ class LogDriver {
   }
 
   put(text: string): void {
-    this.#records = [...this.#records, { segment: this.#wal.segment, text }];
+    this.#records = [...this.#records, { segment: this.#wal.currentSegment, text }];
     this.#addCandidate();
     this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [encodeUtf8(text)]));
   }
@@ -69,12 +69,12 @@ class LogDriver {
 
   /** Removes all segments before the current one. */
   removeOldSegments(): void {
-    const { segment } = this.#wal;
-    for (let first = this.#wal.firstSegment; first < segment; first++) {
+    const { currentSegment } = this.#wal;
+    for (let first = this.#wal.firstSegment; first < currentSegment; first++) {
       this.#records = this.#records.filter((record) => record.segment > first);
       this.#addCandidate();
     }
-    this.#oracle.runWithRetries(() => this.#wal.removeBefore(segment));
+    this.#oracle.runWithRetries(() => this.#wal.removeBefore(currentSegment));
     this.#oracle.markDurable();
   }
 

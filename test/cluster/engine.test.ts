@@ -23,7 +23,7 @@ const TINY_OPTIONS: LsmOptions = {
   memtableBytesMax: 8 * 1024,
   tableBytesMax: 4 * 1024,
   blockBytes: 512,
-  level0Tables: 2,
+  level0CompactionTrigger: 2,
   level0TablesMax: 50,
   level1Bytes: 16 * 1024,
 };

@@ -21,7 +21,7 @@ const TINY_LSM: StorageChoice = {
     memtableBytesMax: 8192,
     tableBytesMax: 4096,
     blockBytes: 256,
-    level0Tables: 2,
+    level0CompactionTrigger: 2,
   },
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];

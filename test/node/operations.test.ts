@@ -26,7 +26,7 @@ const TINY_LSM: StorageChoice = {
     memtableBytesMax: 2048,
     tableBytesMax: 1024,
     blockBytes: 256,
-    level0Tables: 2,
+    level0CompactionTrigger: 2,
   },
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];

@@ -33,7 +33,7 @@ const LSM_STORAGE = {
     tableBytesMax: 2048,
     blockBytes: 256,
     cacheBytesMax: 0,
-    level0Tables: 100,
+    level0CompactionTrigger: 100,
     level0TablesMax: 200,
   },
 } satisfies StorageChoice;
@@ -280,8 +280,8 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
 function truncateManifest(fs: CrashFileSystem, directory: string): void {
   const manifest = readManifest({ fs, directory }) ?? expect.fail('no manifest');
   const path = `${directory}/${formatManifestName(manifest.number)}`;
-  expect(manifest.endOffset).toBeGreaterThan(manifest.baseBytes);
-  fs.overwriteFile(path, fs.peekFile(path).slice(0, manifest.baseBytes));
+  expect(manifest.endOffset).toBeGreaterThan(manifest.firstRecordBytes);
+  fs.overwriteFile(path, fs.peekFile(path).slice(0, manifest.firstRecordBytes));
 }
 
 function listTables(fs: CrashFileSystem, folder: string): readonly string[] {
@@ -324,7 +324,7 @@ describe('a manifest that is truncated at a record boundary', () => {
 });
 
 describe('a manifest whose last records fail their checksums, like a torn write', () => {
-  const compactingStorage = { ...LSM_STORAGE, options: { ...LSM_STORAGE.options, level0Tables: 2 } };
+  const compactingStorage = { ...LSM_STORAGE, options: { ...LSM_STORAGE.options, level0CompactionTrigger: 2 } };
 
   test.each([
     ['it names an old checkpoint, or none', LSM_STORAGE],
@@ -336,9 +336,9 @@ describe('a manifest whose last records fail their checksums, like a torn write'
       network.crash(damagedNode);
       const { fs } = network.host(damagedNode);
       const directory = `${findDataDirectory(fs)}/lsm`;
-      const { number, baseBytes, endOffset } = readManifest({ fs, directory }) ?? expect.fail('no manifest');
+      const { number, firstRecordBytes, endOffset } = readManifest({ fs, directory }) ?? expect.fail('no manifest');
       const path = `${directory}/${formatManifestName(number)}`;
-      const start = baseBytes + Math.floor((endOffset - baseBytes) * (1 - zeroedFraction));
+      const start = firstRecordBytes + Math.floor((endOffset - firstRecordBytes) * (1 - zeroedFraction));
       fs.overwriteFile(path, fs.peekFile(path).slice().fill(0, start));
       expect(network.start(damagedNode)).toBe(true);
       network.run(network.nowMs + 3000);

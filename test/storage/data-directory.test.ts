@@ -23,7 +23,7 @@ function open(fs: FileSystem, overrides: Partial<DataDirectoryOptions> = {}): Da
     path: PATH,
     cluster: 'demo',
     nodeId: 1,
-    createIncarnation: () => 'first',
+    createDirectoryId: () => 'first',
     ...overrides,
   });
 }
@@ -73,7 +73,7 @@ describe('DataDirectory', () => {
   test('open() keeps the incarnation when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
-    const reopened = open(fs, { createIncarnation: () => expect.fail('asked for another incarnation') });
+    const reopened = open(fs, { createDirectoryId: () => expect.fail('asked for another incarnation') });
     expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', isNew: false });
   });
 
@@ -217,9 +217,9 @@ describe('DataDirectory', () => {
           powerCutCount += 1;
         }
         const crashedFs = fs.crash(new Random(`${n}/${seed}`));
-        const reopened = open(crashedFs, { createIncarnation: () => 'second' });
+        const reopened = open(crashedFs, { createDirectoryId: () => 'second' });
         if (returnedIncarnation !== undefined) expect(reopened.incarnation).toBe(returnedIncarnation);
-        expect(open(crashWorstCase(crashedFs), { createIncarnation: () => 'third' }).incarnation).toBe(
+        expect(open(crashWorstCase(crashedFs), { createDirectoryId: () => 'third' }).incarnation).toBe(
           reopened.incarnation,
         );
       }
@@ -242,7 +242,7 @@ describe('DataDirectory', () => {
       }
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
-      const reopened = open(fs, { createIncarnation: () => 'second' });
+      const reopened = open(fs, { createDirectoryId: () => 'second' });
       expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(reopened.incarnation);
       if (isDone) break;
       expect(n).toBeLessThan(60);

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { CheckpointSteps } from '../../src/storage/checkpoint-steps.ts';
+import { StepwiseCheckpointWriter } from '../../src/storage/checkpoint-steps.ts';
 import { formatIncomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
@@ -25,7 +25,7 @@ function openStore(fs: CrashFileSystem): SnapshotStore {
 }
 
 function save(store: SnapshotStore, meta: SnapshotFields, lines: readonly string[]): void {
-  const writer = new CheckpointSteps(store.save(meta, lines));
+  const writer = new StepwiseCheckpointWriter(store.save(meta, lines));
   while (!writer.advance());
 }
 
@@ -104,12 +104,12 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, ['old']);
     const lines = Array.from({ length: 30_000 }, (_, i) => `{"k":"${i}"}`);
-    const abortedWriter = new CheckpointSteps(store.save({ index: 2, term: 1 }, lines));
+    const abortedWriter = new StepwiseCheckpointWriter(store.save({ index: 2, term: 1 }, lines));
     expect([abortedWriter.advance(), abortedWriter.advance()]).toEqual([false, false]);
     abortedWriter.abort();
     expect(store.listIndexes()).toEqual([1]);
     expect(fs.openFileCount).toBe(0);
-    const writer = new CheckpointSteps(store.save({ index: 3, term: 1 }, lines));
+    const writer = new StepwiseCheckpointWriter(store.save({ index: 3, term: 1 }, lines));
     let steps = 1;
     for (; !writer.advance(); steps++) expect(readNewest(store)?.lines).toEqual(['old']);
     expect(steps).toBeGreaterThan(5);

@@ -51,7 +51,7 @@ export function* inspectLog(
     }
     const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
-    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.faults) {
+    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.problems) {
       findings.add(
         `wal/${formatSegmentName(segment)}`,
         isNewerFormat ? 'unreadable' : 'damaged',
@@ -69,7 +69,7 @@ export function* inspectLog(
     });
     // If the segment is damaged, `records` holds only the records before the damage.
     for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
-    if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
+    if (parsedSegment.problems.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
   const { hardState, entries } = readState.replay;

@@ -110,7 +110,7 @@ function* verifySnapshot(
 
 /** Throws a CorruptionError if a line that should hold a version of a key cannot be parsed. */
 function checkVersions(snapshot: SnapshotFile): void {
-  for (const _ of readVersions(snapshot.lines(), snapshot.stateLines, []));
+  for (const _ of readVersions(snapshot.lines(), snapshot.stateLineCount, []));
 }
 
 /** Reads only the first and the last line. */

@@ -111,10 +111,10 @@ export class BackupRestorer {
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const backup = this.#backup;
     assert(backup !== undefined, 'Expected verify() to be called before restore()');
-    const { directory: path, nodeId, cluster, engine, newIncarnation: createIncarnation } = target;
+    const { directory: path, nodeId, cluster, engine, newIncarnation: createDirectoryId } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
-    openDataDirectory({ fs, path, cluster, nodeId, engine, createIncarnation });
+    openDataDirectory({ fs, path, cluster, nodeId, engine, createDirectoryId });
     const store = openStore({ fs, directory: path, choice: { kind: engine } });
     try {
       yield* this.#populateStore(store, backup, target);

@@ -134,7 +134,7 @@ export class SimNode {
       cluster: plan.cluster,
       nodeId: plan.id,
       engine: plan.storage.kind,
-      createIncarnation: () => `n${plan.id}-${bootId}`,
+      createDirectoryId: () => `n${plan.id}-${bootId}`,
     });
     const { rules, safetyHooks } = this.#mutantRegistry(plan.broken);
     const random = new Random(`${plan.seed}/${plan.id}/${bootId}`);

@@ -261,10 +261,10 @@ function generateStorageSettings(profile: NodeProfile, seedName: string): Storag
     blockBytes: random.pick([128, 512, 1024]),
     bloomBitsPerKey: random.pick([1, 10]),
     cacheBytesMax: random.pick([0, 2048, 1_048_576]),
-    level0Tables: random.pick([1, 2, 4]),
+    level0CompactionTrigger: random.pick([1, 2, 4]),
     level0TablesMax: random.pick([5, 8, 16]),
     level1Bytes: random.pick([2048, 8192, 65_536]),
-    levelFactor: random.pick([2, 4, 10]),
+    levelSizeMultiplier: random.pick([2, 4, 10]),
     openTablesMax: random.pick([2, 8, 1000]),
   };
   const usesLsm = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);

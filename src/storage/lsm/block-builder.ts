@@ -4,10 +4,10 @@ import { assert } from '../../lib/assert.ts';
 import type { Version } from '../version-engine.ts';
 import { ENTRY_FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 
-/** An upper bound for the size of an entry besides its key and value. */
+/** An upper bound for the size of an entry, excluding its key and value. */
 const ENTRY_OVERHEAD_BYTES_MAX = 80;
 
-/** Collects the entries of a block. The caller adds them in order and seals the block when it is large enough. */
+/** Collects the entries of a block. The caller adds them in order, and calls {@link finish} when the block is large enough. */
 export class BlockBuilder {
   readonly #restartInterval: number;
   #bytes: Uint8Array;
@@ -28,8 +28,8 @@ export class BlockBuilder {
     return this.#length === 0;
   }
 
-  /** The size that the block would have if it were sealed now. */
-  get bytes(): number {
+  /** The size that the block would have if it were finished now. */
+  get byteLength(): number {
     return this.#length + 4 * this.#restartOffsets.length + 4 + TRAILER_BYTES;
   }
 
@@ -68,11 +68,11 @@ export class BlockBuilder {
   }
 
   /** Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and size. */
-  addHandle(key: string, revision: number, offset: number, bytes: number): void {
-    this.#beginEntry(key, measureVarint(revision) + measureVarint(offset) + measureVarint(bytes));
+  addIndexEntry(key: string, revision: number, offset: number, blockBytes: number): void {
+    this.#beginEntry(key, measureVarint(revision) + measureVarint(offset) + measureVarint(blockBytes));
     this.#writeVarint(revision);
     this.#writeVarint(offset);
-    this.#writeVarint(bytes);
+    this.#writeVarint(blockBytes);
   }
 
   /**
@@ -80,9 +80,9 @@ export class BlockBuilder {
    *
    * @returns a view of the builder's buffer, which the next {@link add} overwrites
    */
-  seal(kind: BlockKind, offset: number): Uint8Array {
-    assert(this.#length > 0, 'Cannot seal an empty block');
-    const totalBytes = this.bytes;
+  finish(kind: BlockKind, offset: number): Uint8Array {
+    assert(this.#length > 0, 'Cannot finish an empty block');
+    const totalBytes = this.byteLength;
     this.#ensureCapacity(totalBytes);
     for (const restartOffset of this.#restartOffsets) {
       this.#view.setUint32(this.#length, restartOffset, true);
@@ -127,6 +127,7 @@ export class BlockBuilder {
       combinedBits |= code;
       bytes[position++] = code;
     }
+    // `combinedBits` is the bitwise OR of all character codes, so one comparison checks them all.
     assert(combinedBits <= 0xff, 'A key is a latin-1 string');
     this.#length = position;
   }

@@ -14,14 +14,14 @@ const ENTRY_OVERHEAD_BYTES = 200;
  * sizes often match. Allocating a buffer for every block would cost more than reading the block, since memory outside the heap
  * triggers garbage collections.
  */
-const RECYCLED_BYTES_MAX = 64 * 1024;
+const REUSED_BUFFER_BYTES_MAX = 64 * 1024;
 const BUFFER_UNIT_BYTES = 1024;
 
 interface CachedBlock {
   readonly block: Block;
   readonly buffer: Uint8Array | undefined;
   readonly bytes: number;
-  readonly slots: CacheSlots;
+  readonly tableBlocks: CachedTableBlocks;
   readonly blockNumber: number;
   /** The index of this entry in the clock array. */
   position: number;
@@ -43,11 +43,11 @@ export class BlockCache {
   /**
    * Evicts blocks until a block of this size fits.
    *
-   * @returns a buffer for the block, to be passed to {@link CacheSlots.set}; undefined if the caller must allocate one
+   * @returns a buffer for the block, to be passed to {@link CachedTableBlocks.set}; undefined if the caller must allocate one
    */
   allocate(bytes: number): Uint8Array | undefined {
     const capacity = Math.ceil(bytes / BUFFER_UNIT_BYTES) * BUFFER_UNIT_BYTES;
-    if (capacity > RECYCLED_BYTES_MAX || capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) return undefined;
+    if (capacity > REUSED_BUFFER_BYTES_MAX || capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) return undefined;
     let buffer: Uint8Array | undefined;
     while (this.usedBytes + capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) {
       const evictedBuffer = this.#evict();
@@ -56,21 +56,21 @@ export class BlockCache {
     return buffer ?? new Uint8Array(capacity);
   }
 
-  /** Adds a block, evicting others if needed. Returns undefined if the block is too large. Only {@link CacheSlots} calls this. */
+  /** Adds a block, evicting others if needed. Returns undefined if the block is too large. Only {@link CachedTableBlocks} calls this. */
   insert(
-    slots: CacheSlots,
+    tableBlocks: CachedTableBlocks,
     blockNumber: number,
     block: Block,
     buffer: Uint8Array | undefined,
   ): CachedBlock | undefined {
-    const bytes = (buffer?.length ?? block.bytes) + ENTRY_OVERHEAD_BYTES;
+    const bytes = (buffer?.length ?? block.byteLength) + ENTRY_OVERHEAD_BYTES;
     if (bytes > this.#bytesMax) return undefined;
     while (this.usedBytes + bytes > this.#bytesMax) this.#evict();
     const entry: CachedBlock = {
       block,
       buffer,
       bytes,
-      slots,
+      tableBlocks,
       blockNumber,
       position: this.#clock.length,
       isRecentlyUsed: false,
@@ -96,7 +96,7 @@ export class BlockCache {
       if (this.#hand >= this.#clock.length) this.#hand = 0;
       const entry = at(this.#clock, this.#hand);
       if (!entry.isRecentlyUsed) {
-        entry.slots.handleEviction(entry.blockNumber);
+        entry.tableBlocks.handleEviction(entry.blockNumber);
         this.remove(entry);
         return entry.buffer;
       }
@@ -107,7 +107,7 @@ export class BlockCache {
 }
 
 /** Holds the cached blocks of one table in an array indexed by block number, so that a lookup needs no hashing. */
-export class CacheSlots {
+export class CachedTableBlocks {
   readonly #cache: BlockCache;
   #entries: (CachedBlock | undefined)[] = [];
 

@@ -42,7 +42,7 @@ export function createCorruptionError(path: string, offset: number, reason: stri
 }
 
 /** Verifies the trailer of a block, and returns the content as a view of `bytes`. Throws {@link CorruptionError}. */
-export function unwrapBlock(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
+export function verifyAndStripTrailer(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
   if (length < TRAILER_BYTES) throw createDamageError(path, offset, `the block has only ${length} bytes`);
   const expected = readUint32(bytes, length - 4);
@@ -65,11 +65,13 @@ export interface BlockHandle {
  * The keys of a block are decoded into this buffer, which is converted to one string and then sliced. Creating a string from
  * bytes for each key would cost several times as much.
  */
-let scratch = Buffer.alloc(4096);
+let keyBuffer = Buffer.alloc(4096);
 
 /**
- * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory. In this class, an
- * interval is the sequence of entries from one restart point to the next.
+ * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory.
+ *
+ * As in LevelDB, keys are prefix-compressed, except at restart points. An interval (short for restart interval) is the sequence
+ * of entries from one restart point to the next.
  */
 export class Block {
   readonly #bytes: Uint8Array;
@@ -91,7 +93,7 @@ export class Block {
     if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#createError(0, 'it has no entries');
   }
 
-  get bytes(): number {
+  get byteLength(): number {
     return this.#bytes.length;
   }
 
@@ -101,13 +103,13 @@ export class Block {
    * @param prefixLength the length of a prefix that `key` shares with all keys of this block
    */
   get(key: string, revision: number, prefixLength: number): Version | undefined {
-    const nextInterval = this.lowerBound(key, revision, prefixLength);
-    if (nextInterval > 0) {
-      const version = this.#findInInterval(nextInterval - 1, key, revision);
+    const nextIntervalIndex = this.lowerBound(key, revision, prefixLength);
+    if (nextIntervalIndex > 0) {
+      const version = this.#findInInterval(nextIntervalIndex - 1, key, revision);
       if (version !== undefined) return version;
     }
     // All entries of the searched interval come before (key, revision), so only the first entry of the next interval can match.
-    return nextInterval < this.restartCount ? this.#readFirstVersion(nextInterval, key) : undefined;
+    return nextIntervalIndex < this.restartCount ? this.#readFirstVersion(nextIntervalIndex, key) : undefined;
   }
 
   /** Returns the number of intervals that begin before (key, revision), using a binary search in [from, to). */
@@ -116,13 +118,16 @@ export class Block {
     let high = to;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#beginsBefore(middle, key, revision, prefixLength)) low = middle + 1;
+      if (this.#intervalStartsBefore(middle, key, revision, prefixLength)) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
-  /** Returns the interval that contains the first key at or after `start`, or the interval before that one. */
+  /**
+   * Returns the interval at which a scan from `start` must begin. The first key at or after `start` is in that interval or in the
+   * next one.
+   */
   findInterval(start: string): number {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
@@ -136,7 +141,7 @@ export class Block {
     let entryOffset = this.#readRestartOffset(firstInterval);
     let keyStart = 0;
     let keyLength = 0;
-    let scratchLength = 0;
+    let keyBufferLength = 0;
     while (entryOffset < end) {
       this.#position = entryOffset;
       const sharedLength = this.#readVarint();
@@ -147,22 +152,22 @@ export class Block {
       if (!(nextOffset <= end) || sharedLength > keyLength)
         throw this.#createError(entryOffset, 'an entry is out of bounds');
       if (suffixLength > 0 || sharedLength < keyLength || tailBounds.length === 0) {
-        if (scratchLength + sharedLength + suffixLength > scratch.length)
-          growScratch(scratchLength + sharedLength + suffixLength);
-        const keyBytes = scratch;
-        for (let i = 0; i < sharedLength; i++) keyBytes[scratchLength + i] = keyBytes[keyStart + i] ?? 0;
+        if (keyBufferLength + sharedLength + suffixLength > keyBuffer.length)
+          growKeyBuffer(keyBufferLength + sharedLength + suffixLength);
+        const keyBytes = keyBuffer;
+        for (let i = 0; i < sharedLength; i++) keyBytes[keyBufferLength + i] = keyBytes[keyStart + i] ?? 0;
         for (let i = 0; i < suffixLength; i++)
-          keyBytes[scratchLength + sharedLength + i] = this.#bytes[suffixOffset + i] ?? 0;
-        keyStart = scratchLength;
+          keyBytes[keyBufferLength + sharedLength + i] = this.#bytes[suffixOffset + i] ?? 0;
+        keyStart = keyBufferLength;
         keyLength = sharedLength + suffixLength;
-        scratchLength += keyLength;
+        keyBufferLength += keyLength;
       }
       keyStarts.push(keyStart);
       keyLengths.push(keyLength);
       tailBounds.push(suffixOffset + suffixLength, nextOffset);
       entryOffset = nextOffset;
     }
-    const text = scratch.toString('latin1', 0, scratchLength);
+    const text = keyBuffer.toString('latin1', 0, keyBufferLength);
     return keyStarts.map((start, i) => {
       const key = text.slice(start, start + (keyLengths[i] ?? 0));
       return this.#decodeVersion(key, tailBounds[2 * i] ?? 0, tailBounds[2 * i + 1] ?? 0);
@@ -240,7 +245,7 @@ export class Block {
     return this.#decodeVersion(key, tailOffset, tailOffset + this.#readVarint());
   }
 
-  #beginsBefore(interval: number, key: string, revision: number, prefixLength: number): boolean {
+  #intervalStartsBefore(interval: number, key: string, revision: number, prefixLength: number): boolean {
     const length = this.#seekFirstKey(interval);
     const start = this.#position;
     const order = this.#compareKeyAt(start, length, key, prefixLength);
@@ -249,7 +254,10 @@ export class Block {
     return this.#readVarint() > revision;
   }
 
-  /** Compares the key at `start` with `key`, from character `prefixLength` on. */
+  /**
+   * Compares the stored key at offset `start` with `key`. It skips the first `prefixLength` characters, which are known to be
+   * equal.
+   */
   #compareKeyAt(start: number, length: number, key: string, prefixLength: number): number {
     const bytes = this.#bytes;
     const lengthMax = Math.min(length, key.length);
@@ -329,10 +337,10 @@ export class Block {
   }
 }
 
-function growScratch(bytes: number): void {
+function growKeyBuffer(bytes: number): void {
   const larger = Buffer.alloc(bytes * 2);
-  scratch.copy(larger);
-  scratch = larger;
+  keyBuffer.copy(larger);
+  keyBuffer = larger;
 }
 
 function readUint32(bytes: Uint8Array, position: number): number {

@@ -1,9 +1,9 @@
 /**
  * Bloom filters (Bloom 1970): each table has one, which rules out most keys that are not in the table. All bits of a key
- * are in one line of 64 bytes, so that a lookup touches one line of the processor's cache ("Cache-, Hash- and Space-Efficient
+ * lie within 64 consecutive bytes, so that a lookup touches only one CPU cache line ("Cache-, Hash- and Space-Efficient
  * Bloom Filters", Putze, Sanders and Singler 2007). The price is slightly more false positives.
  *
- *   bytes 0..n-2   lines of 64 bytes (512 bits), least significant bit first
+ *   bytes 0..n-2   cache lines of 64 bytes (512 bits), least significant bit first
  *   byte  n-1      how many bits each key sets, 1..30
  *
  * An empty filter matches every key. The hash is part of the format, and never changes within a format version.
@@ -11,19 +11,19 @@
 import { assert, at } from '../../lib/assert.ts';
 
 const PROBES_MAX = 30;
-const LINE_BYTES = 64;
+const CACHE_LINE_BYTES = 64;
 
 /**
  * The number of probes (the bits that each key sets) is the bits per key times this factor. The factor is a little below ln 2,
  * which is the optimum for a classic Bloom filter.
  */
-const PROBES_PER_BIT = 0.62;
+const PROBE_COUNT_FACTOR = 0.62;
 
 /** This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */
 const GOLDEN_RATIO_MULTIPLIER = 0x9e3779b1;
 
 /* `hashKey` stores its two results in these variables, because returning them would allocate an object. */
-let lineHash = 0;
+let cacheLineHash = 0;
 let probeHash = 0;
 
 /** Computes two multiplicative hashes in one pass, and mixes each with the other, so that every bit depends on every byte. */
@@ -37,7 +37,7 @@ function hashKey(key: string): void {
   }
   a = Math.imul(a ^ (a >>> 16), 0x85ebca6b) ^ Math.imul(b ^ (b >>> 13), 0xc2b2ae35);
   b = Math.imul(b ^ (b >>> 16), 0x85ebca6b) ^ Math.imul(a ^ (a >>> 13), 0xc2b2ae35);
-  lineHash = (a ^ (a >>> 15)) >>> 0;
+  cacheLineHash = (a ^ (a >>> 15)) >>> 0;
   probeHash = (b ^ (b >>> 15)) >>> 0;
 }
 
@@ -53,8 +53,8 @@ export class BloomBuilder {
     this.#bitsPerKey = bitsPerKey;
   }
 
-  get bytes(): number {
-    return this.#bitsPerKey === 0 ? 0 : Math.ceil((this.#hashCount / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
+  get estimatedBytes(): number {
+    return this.#bitsPerKey === 0 ? 0 : Math.ceil((this.#hashCount / 2) * (this.#bitsPerKey / 8)) + CACHE_LINE_BYTES;
   }
 
   /** Adds a key. Duplicates only waste space. */
@@ -66,19 +66,19 @@ export class BloomBuilder {
       this.#hashes = larger;
     }
     hashKey(key);
-    this.#hashes[this.#hashCount] = lineHash;
+    this.#hashes[this.#hashCount] = cacheLineHash;
     this.#hashes[this.#hashCount + 1] = probeHash;
     this.#hashCount += 2;
   }
 
   finish(): Uint8Array {
     if (this.#bitsPerKey === 0) return new Uint8Array(0);
-    const lineCount = Math.max(1, Math.ceil(((this.#hashCount / 2) * this.#bitsPerKey) / (LINE_BYTES * 8)));
-    const probeCount = Math.min(PROBES_MAX, Math.max(1, Math.round(this.#bitsPerKey * PROBES_PER_BIT)));
-    const filter = new Uint8Array(lineCount * LINE_BYTES + 1);
+    const cacheLineCount = Math.max(1, Math.ceil(((this.#hashCount / 2) * this.#bitsPerKey) / (CACHE_LINE_BYTES * 8)));
+    const probeCount = Math.min(PROBES_MAX, Math.max(1, Math.round(this.#bitsPerKey * PROBE_COUNT_FACTOR)));
+    const filter = new Uint8Array(cacheLineCount * CACHE_LINE_BYTES + 1);
     filter[filter.length - 1] = probeCount;
     for (let i = 0; i < this.#hashCount; i += 2) {
-      const start = (at(this.#hashes, i) % lineCount) * LINE_BYTES;
+      const start = (at(this.#hashes, i) % cacheLineCount) * CACHE_LINE_BYTES;
       let bits = at(this.#hashes, i + 1);
       for (let probe = 0; probe < probeCount; probe++) {
         const byteIndex = start + (bits >>> 26);
@@ -93,7 +93,12 @@ export class BloomBuilder {
 export function isValidFilter(filter: Uint8Array): boolean {
   if (filter.length === 0) return true;
   const probeCount = filter[filter.length - 1] ?? 0;
-  return filter.length > LINE_BYTES && filter.length % LINE_BYTES === 1 && probeCount >= 1 && probeCount <= PROBES_MAX;
+  return (
+    filter.length > CACHE_LINE_BYTES &&
+    filter.length % CACHE_LINE_BYTES === 1 &&
+    probeCount >= 1 &&
+    probeCount <= PROBES_MAX
+  );
 }
 
 /** Returns whether a key may have been added. At ten bits per key, about 1% of absent keys are false positives. */
@@ -101,7 +106,7 @@ export function mayContain(filter: Uint8Array, key: string): boolean {
   const lastIndex = filter.length - 1;
   if (lastIndex <= 0) return true;
   hashKey(key);
-  const start = (lineHash % (lastIndex / LINE_BYTES)) * LINE_BYTES;
+  const start = (cacheLineHash % (lastIndex / CACHE_LINE_BYTES)) * CACHE_LINE_BYTES;
   const probeCount = filter[lastIndex] ?? 0;
   let bits = probeHash;
   for (let probe = 0; probe < probeCount; probe++) {

@@ -28,7 +28,7 @@ import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 export const STREAM_FORMAT = 1;
 
 /** The size of the fixed part of the header. */
-export const PREFIX_BYTES = 20;
+export const FIXED_HEADER_BYTES = 20;
 
 /** A larger header is rejected. A header of this size describes several hundred thousand tables. */
 export const STREAM_HEADER_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -44,7 +44,7 @@ export interface StreamHeader {
   readonly index: number;
   readonly term: number;
   readonly state: StreamFile;
-  /** The tables still have the sender's file numbers, which are unique. */
+  /** The tables are listed under the sender's file numbers. The receiver renumbers them. */
   readonly tables: readonly LevelTable[];
 }
 
@@ -67,13 +67,13 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   const json = encodeUtf8(JSON.stringify(header));
   if (json.length > STREAM_HEADER_BYTES_MAX)
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
-  const prefix = new Uint8Array(PREFIX_BYTES);
-  const view = new DataView(prefix.buffer);
-  prefix.set(MAGIC);
+  const fixedHeader = new Uint8Array(FIXED_HEADER_BYTES);
+  const view = new DataView(fixedHeader.buffer);
+  fixedHeader.set(MAGIC);
   view.setUint32(8, STREAM_FORMAT, true);
   view.setUint32(12, json.length, true);
-  view.setUint32(16, computeHeaderChecksum(prefix, json), true);
-  return { header, bytes: concatBytes([prefix, json]) };
+  view.setUint32(16, computeHeaderChecksum(fixedHeader, json), true);
+  return { header, bytes: concatBytes([fixedHeader, json]) };
 }
 
 /** Lists the files of a stream in the order in which they are sent. */
@@ -89,10 +89,10 @@ export function computeStreamChecksum(headerBytes: Uint8Array, files: readonly S
 }
 
 /** Reads the length of the JSON from the fixed part of the header. Returns 0 if the length is out of range. */
-export function readJsonLength(prefix: Uint8Array, totalBytes: number): number {
-  assert(prefix.length === PREFIX_BYTES, 'Expected the complete fixed part of the header');
-  const bytes = new DataView(prefix.buffer, prefix.byteOffset, PREFIX_BYTES).getUint32(12, true);
-  return bytes <= Math.min(STREAM_HEADER_BYTES_MAX, totalBytes - PREFIX_BYTES) ? bytes : 0;
+export function readJsonLength(fixedHeader: Uint8Array, totalBytes: number): number {
+  assert(fixedHeader.length === FIXED_HEADER_BYTES, 'Expected the complete fixed part of the header');
+  const bytes = new DataView(fixedHeader.buffer, fixedHeader.byteOffset, FIXED_HEADER_BYTES).getUint32(12, true);
+  return bytes <= Math.min(STREAM_HEADER_BYTES_MAX, totalBytes - FIXED_HEADER_BYTES) ? bytes : 0;
 }
 
 /** Decodes a complete header. Returns a rejection if the header is invalid or does not match `identity`. */
@@ -101,13 +101,13 @@ export function decodeHeader(
   identity: SnapshotIdentity,
 ): { readonly kind: 'header'; readonly header: StreamHeader } | HeaderRejection {
   // The checksum is verified first, because the fields of a damaged header cannot be trusted.
-  const prefix = bytes.subarray(0, PREFIX_BYTES);
-  if (!equalBytes(prefix.subarray(0, MAGIC.length), MAGIC))
+  const fixedHeader = bytes.subarray(0, FIXED_HEADER_BYTES);
+  if (!equalBytes(fixedHeader.subarray(0, MAGIC.length), MAGIC))
     return rejectAsDamaged('it does not begin with the magic bytes of a checkpoint');
-  const json = bytes.subarray(PREFIX_BYTES);
-  const view = new DataView(bytes.buffer, bytes.byteOffset, PREFIX_BYTES);
+  const json = bytes.subarray(FIXED_HEADER_BYTES);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, FIXED_HEADER_BYTES);
   const expected = view.getUint32(16, true);
-  const actual = computeHeaderChecksum(prefix, json);
+  const actual = computeHeaderChecksum(fixedHeader, json);
   if (actual !== expected)
     return rejectAsDamaged(`header checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`);
   const format = view.getUint32(8, true);
@@ -142,8 +142,8 @@ export function buildLevels(header: StreamHeader): Levels | string {
   return applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }
 
-function computeHeaderChecksum(prefix: Uint8Array, json: Uint8Array): number {
-  return crc32(json, 0, json.length, crc32(prefix, 0, 16));
+function computeHeaderChecksum(fixedHeader: Uint8Array, json: Uint8Array): number {
+  return crc32(json, 0, json.length, crc32(fixedHeader, 0, 16));
 }
 
 function rejectAsDamaged(reason: string): HeaderRejection {

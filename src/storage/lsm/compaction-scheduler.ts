@@ -1,5 +1,6 @@
 /**
- * Schedules compactions: picks one at a time, runs it in slices or on another thread, and commits the result to the manifest.
+ * Schedules compactions: picks one at a time, runs it in short steps or on another thread, and commits the result to the
+ * manifest.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import {
@@ -27,9 +28,9 @@ const RESOURCE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
 };
 
 /** The fraction of the free disk space that a compaction leaves for other writes. */
-const FREE_RATIO_MIN = 1 / 8;
+const RESERVED_SPACE_RATIO = 1 / 8;
 
-/** An upper bound for the size of a table besides its versions. */
+/** An upper bound for the size of a table, excluding its versions. */
 const TABLE_OVERHEAD_BYTES = 1024;
 
 interface RunningCompaction {
@@ -49,12 +50,12 @@ export class CompactionScheduler {
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
   #runningCompaction: RunningCompaction | undefined;
   /** The number of calls of {@link work} that remain before the next attempt. */
-  #waitCallsLeft = 0;
+  #backoffCallsLeft = 0;
   /** The length of the next back-off, in calls. */
-  #backoffCalls = BACKOFF_CALLS_MIN;
+  #nextBackoffCalls = BACKOFF_CALLS_MIN;
   #exhaustedResource: ExhaustedResource = 'space';
 
-  /** @param compactor runs the jobs on another thread. Without one, they run on this thread, in slices. */
+  /** @param compactor runs the jobs on another thread. Without one, they run on this thread, in short steps. */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactor = compactor;
@@ -63,11 +64,11 @@ export class CompactionScheduler {
   /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
   get statusText(): string | undefined {
     if (this.#runningCompaction !== undefined) return describeCompaction(this.#runningCompaction.plan);
-    return this.#waitCallsLeft > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
+    return this.#backoffCallsLeft > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
   }
 
   /**
-   * Does a bounded slice of work.
+   * Starts, advances or finishes a compaction. Each call does a bounded amount of work.
    *
    * @returns whether this thread has more to do right now
    * @throws CorruptionError that names the damaged table; StorageError for a permanent disk failure
@@ -95,21 +96,21 @@ export class CompactionScheduler {
 
   /** Ends the back-off, because the exhausted resource may be available again. */
   retryNow(): void {
-    this.#waitCallsLeft = 0;
+    this.#backoffCallsLeft = 0;
   }
 
   #startNext(): boolean {
-    if (this.#waitCallsLeft > 0) {
-      this.#waitCallsLeft -= 1;
+    if (this.#backoffCallsLeft > 0) {
+      this.#backoffCallsLeft -= 1;
       return false;
     }
     const { levels, horizon } = this.#tree.state;
     const { options } = this.#tree;
     const plan = pickCompaction({ levels, options, horizon, cursors: this.#cursors });
     if (plan === undefined) return false;
-    const upperTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
-    if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(upperTables).last;
-    return this.#runOrBackOff(() => (plan.isMove ? this.#moveTable(plan) : this.#startMerge(plan)));
+    const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
+    if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).last;
+    return this.#runOrBackOff(() => (plan.isTrivialMove ? this.#moveTable(plan) : this.#startMerge(plan)));
   }
 
   #moveTable({ inputs, toLevel }: CompactionPlan): boolean {
@@ -131,15 +132,15 @@ export class CompactionScheduler {
       lastNumber: firstNumber + outputsMax - 1,
       horizon: tree.state.horizon,
       isDeepest: plan.isDeepest,
-      freeBytesMin: readFreeBytes(tree.fs, directory) * FREE_RATIO_MIN,
+      freeBytesMin: readFreeBytes(tree.fs, directory) * RESERVED_SPACE_RATIO,
       options,
     };
     if (this.#compactor === undefined) {
       this.#runningCompaction = { plan, job, steps: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
-    // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
-    // reuse them.
+    // The other thread may still be writing files after this node has been stopped and restarted. This empty edit makes the
+    // reserved file numbers durable, so that the restarted node does not reuse them.
     tree.commit({ added: [], removed: [] });
     const running: RunningCompaction = { plan, job, steps: undefined, result: undefined };
     this.#runningCompaction = running;
@@ -182,7 +183,7 @@ export class CompactionScheduler {
       removed: job.inputs.map(({ number }) => number),
     });
     this.completedCount += 1;
-    this.#backoffCalls = BACKOFF_CALLS_MIN;
+    this.#nextBackoffCalls = BACKOFF_CALLS_MIN;
     return true;
   }
 
@@ -205,8 +206,8 @@ export class CompactionScheduler {
 
   #backOff(resource: ExhaustedResource): void {
     this.#exhaustedResource = resource;
-    this.#waitCallsLeft = this.#backoffCalls;
-    this.#backoffCalls = Math.min(2 * this.#backoffCalls, BACKOFF_CALLS_MAX);
+    this.#backoffCallsLeft = this.#nextBackoffCalls;
+    this.#nextBackoffCalls = Math.min(2 * this.#nextBackoffCalls, BACKOFF_CALLS_MAX);
   }
 }
 
@@ -220,8 +221,8 @@ function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): n
 
 /** Describes a compaction by its levels and their numbers of input tables, such as "L0 4 + L1 6 → L1". */
 function describeCompaction({ fromLevel, toLevel, inputs }: CompactionPlan): string {
-  const upperCount = inputs.filter((table) => table.level === fromLevel).length;
-  const upperText = `L${fromLevel} ${upperCount}`;
-  const lowerText = inputs.length > upperCount ? ` + L${toLevel} ${inputs.length - upperCount}` : '';
-  return `${upperText}${lowerText} → L${toLevel}`;
+  const sourceCount = inputs.filter((table) => table.level === fromLevel).length;
+  const sourceText = `L${fromLevel} ${sourceCount}`;
+  const targetText = inputs.length > sourceCount ? ` + L${toLevel} ${inputs.length - sourceCount}` : '';
+  return `${sourceText}${targetText} → L${toLevel}`;
 }

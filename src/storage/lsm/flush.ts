@@ -22,7 +22,10 @@ export interface FlushOptions {
   readonly checkpoint: Checkpoint;
 }
 
-/** Writes a checkpoint in steps for {@link CheckpointSteps}. The generator removes its files if it fails or is ended early. */
+/**
+ * Writes a checkpoint in steps for {@link CheckpointSteps}. If the generator fails or is aborted, it removes the files that it
+ * wrote.
+ */
 export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
   const { tree, memtables, horizon, checkpoint } = options;
   const tableNumber = tree.reserveFileNumbers(2);

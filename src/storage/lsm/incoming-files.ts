@@ -1,15 +1,15 @@
 /**
- * The files of a checkpoint that is being received from a peer. The files get their final names at once, so that
- * installing the checkpoint is one edit of the manifest and no file is renamed:
+ * The files of a checkpoint that is being received from a peer. The state file and the tables are written under their final
+ * names, so that installing the checkpoint takes one edit of the manifest and no renames.
  *
- *   incoming-<index>-<term>-<bytes>-<crc32>-000123.header   the durable header; 000123 is the number of the state file, and the
- *                                                           tables have the next numbers, in the order of the header
+ * The header is saved as `incoming-<index>-<term>-<bytes>-<crc32>-000123.header`. Here 000123 is the number of the state file.
+ * The tables take the following numbers, in the order in which the header lists them.
  */
 import { at } from '../../lib/assert.ts';
 import { type SnapshotIdentity, formatIncomingPrefix } from '../checkpoint.ts';
 import { readFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
-import { PREFIX_BYTES, type StreamHeader, decodeHeader } from './checkpoint-stream.ts';
+import { FIXED_HEADER_BYTES, type StreamHeader, decodeHeader } from './checkpoint-stream.ts';
 import { getStatePath } from './file-names.ts';
 import { iterateTables } from './levels.ts';
 import { getTablePath } from './table-format.ts';
@@ -71,7 +71,7 @@ function readIncomingHeader(fs: FileSystem, directory: string, headerName: strin
   const firstNumber = Number(parts[5]);
   if (formatHeaderName(identity, firstNumber) !== headerName) return undefined;
   const bytes = readFile(fs, `${directory}/${headerName}`);
-  if (bytes.length < PREFIX_BYTES) return undefined;
+  if (bytes.length < FIXED_HEADER_BYTES) return undefined;
   const decoded = decodeHeader(bytes, identity);
   if (decoded.kind !== 'header') return undefined;
   const { header } = decoded;

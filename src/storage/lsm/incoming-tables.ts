@@ -14,7 +14,7 @@ import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './incom
 import { BlockCache } from './block-cache.ts';
 import {
   type HeaderRejection,
-  PREFIX_BYTES,
+  FIXED_HEADER_BYTES,
   type StreamHeader,
   decodeHeader,
   listStreamFiles,
@@ -36,7 +36,7 @@ interface OutputFile {
 }
 
 /** The parts of a verified checkpoint that a tree needs to install it. */
-export interface VerifiedTables {
+export interface VerifiedCheckpoint {
   readonly tables: readonly LevelTable[];
   readonly stateFile: StateFile;
   readonly checkpoint: Checkpoint;
@@ -44,7 +44,7 @@ export interface VerifiedTables {
   readonly headerPath: string;
 }
 
-export class IncomingTables implements IncomingCheckpoint {
+export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
   receivedBytes: number = 0;
   readonly #tree: Tree;
@@ -59,7 +59,7 @@ export class IncomingTables implements IncomingCheckpoint {
   #verifyResult: VerifyResult = { kind: 'inProgress' };
   #checkpoint: Checkpoint | undefined;
   #isClosed = false;
-  #isHandedOver = false;
+  #areFilesTaken = false;
 
   /** @param files the files of an earlier attempt that is resumed, if there is one */
   constructor(tree: Tree, identity: SnapshotIdentity, files: IncomingFiles | undefined) {
@@ -102,13 +102,13 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   /**
-   * Hands the files over to the tree, and returns what the tree needs to install them. This method may be called again to retry
-   * an installation.
+   * Transfers ownership of the files to the caller, and returns what the tree needs to install them. This method may be called
+   * again to retry an installation.
    */
-  takeFiles(): VerifiedTables {
-    const isReady = this.#isHandedOver || !this.#isClosed;
+  takeFiles(): VerifiedCheckpoint {
+    const isReady = this.#areFilesTaken || !this.#isClosed;
     assert(isReady && this.#verifyResult.kind === 'valid', 'Cannot install an unverified checkpoint');
-    this.#isHandedOver = true;
+    this.#areFilesTaken = true;
     const files = defined(this.#files, 'the header of a verified checkpoint');
     this.close();
     const metas = listTableMetas(files);
@@ -153,9 +153,9 @@ export class IncomingTables implements IncomingCheckpoint {
   #writeHeader(bytes: Uint8Array): Uint8Array {
     const { totalBytes } = this.identity;
     const bufferedBytes = concatBytes([this.#partialHeader, bytes]);
-    const isLengthKnown = bufferedBytes.length >= PREFIX_BYTES;
-    const jsonBytes = isLengthKnown ? readJsonLength(bufferedBytes.subarray(0, PREFIX_BYTES), totalBytes) : 0;
-    const headerBytes = PREFIX_BYTES + jsonBytes;
+    const isLengthKnown = bufferedBytes.length >= FIXED_HEADER_BYTES;
+    const jsonBytes = isLengthKnown ? readJsonLength(bufferedBytes.subarray(0, FIXED_HEADER_BYTES), totalBytes) : 0;
+    const headerBytes = FIXED_HEADER_BYTES + jsonBytes;
     if (bufferedBytes.length < headerBytes) {
       this.#partialHeader = bufferedBytes;
       this.receivedBytes = bufferedBytes.length;
@@ -165,7 +165,8 @@ export class IncomingTables implements IncomingCheckpoint {
     const encodedHeader = bufferedBytes.subarray(0, headerBytes);
     const decoded = decodeHeader(encodedHeader, this.identity);
     if (decoded.kind !== 'header') {
-      // No more bytes are needed. The transfer counts as complete, and its verification will fail.
+      // The rest of the stream is useless without a valid header. The transfer is marked as complete, so that `verify()` is
+      // called next and reports the rejection.
       this.#rejection = decoded;
       this.receivedBytes = totalBytes;
       return NO_BYTES;

@@ -11,8 +11,8 @@ export interface LevelTable {
   readonly level: number;
   readonly meta: TableMeta;
   /**
-   * The compacted revision at which this table was written, or 0 if it is unknown. The history before that revision, including
-   * tombstones, has already been dropped from the table. The field name is a JSON key in the manifest.
+   * The compacted revision at the time when this table was written, or 0 if it is unknown. The table no longer has the history
+   * before that revision, including tombstones. The field name is a JSON key in the manifest.
    */
   readonly horizon: number;
 }
@@ -115,7 +115,7 @@ export function computeKeyRange(tables: readonly LevelTable[]): {
 }
 
 /** Whether a deeper level than `level` has a table that overlaps the keys of `tables`. */
-export function hasOverlapBelow(levels: Levels, level: number, tables: readonly LevelTable[]): boolean {
+export function hasOverlapInDeeperLevel(levels: Levels, level: number, tables: readonly LevelTable[]): boolean {
   const keyRange = computeKeyRange(tables);
   return levels.slice(level + 1).some((deeperTables) => findOverlapping(deeperTables, keyRange).length > 0);
 }
@@ -128,13 +128,13 @@ export function sumTableBytes(tables: readonly LevelTable[]): number {
 
 /** Returns the size limit of a level. The deepest level has no limit. */
 export function computeLevelLimit(level: number, options: LsmOptions): number {
-  assert(level >= 1 && level < LEVELS_MAX, 'Expected a sorted level');
-  return level === LEVELS_MAX - 1 ? Infinity : options.level1Bytes * options.levelFactor ** (level - 1);
+  assert(level >= 1 && level < LEVELS_MAX, 'Expected an existing level other than level 0');
+  return level === LEVELS_MAX - 1 ? Infinity : options.level1Bytes * options.levelSizeMultiplier ** (level - 1);
 }
 
 /**
- * Sorts the newest table first. Tables flushed later have higher revisions. The revision ranges of two tables may have one
- * revision in common, but the tables then hold different keys of that revision.
+ * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share their boundary revision, but
+ * each then holds different keys of that revision.
  */
 function compareByAge(a: LevelTable, b: LevelTable): number {
   return b.meta.revisionMax - a.meta.revisionMax || b.meta.revisionMin - a.meta.revisionMin;

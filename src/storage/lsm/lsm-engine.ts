@@ -3,32 +3,32 @@
  * memtable; a checkpoint flushes it to a table; compactions merge tables downwards. It has no log of its own: after a crash the
  * contents of the memtable are applied again from the Raft log.
  *
- * A read starts with the newest versions: memtable, memtables being flushed, level 0 from the newest table to the oldest, then one table
+ * A read searches from newest to oldest: the memtable, the memtables being flushed, level 0 from the newest table to the oldest, then one table
  * of each level. The first version found is returned.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
-import { CheckpointSteps } from '../checkpoint-steps.ts';
+import { StepwiseCheckpointWriter } from '../checkpoint-steps.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { MemoryEngine } from '../memory-engine.ts';
-import { OpenIterator } from '../open-iterator.ts';
+import { IteratorWithCleanup } from '../open-iterator.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../version-engine.ts';
 import { CompactionScheduler } from './compaction-scheduler.ts';
 import { flushMemtables } from './flush.ts';
 import { type LevelTable, iterateTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
 import { filterByRevision, concatTables, mergeRuns, filterVisible } from './merge.ts';
 import { computeUrgentThreshold } from './pick.ts';
-import { buildSpooledHistory } from './spooled-history.ts';
+import { sortHistoryExternally } from './spooled-history.ts';
 import type { Compactor, Run } from './table-format.ts';
 import type { Tree } from './tree.ts';
 import type { TreeState } from './tree-state.ts';
 
 /**
- * Writes are throttled once the memtable reaches `MEMTABLE_FACTOR_SLOW` times its size limit, and rejected at
- * `MEMTABLE_FACTOR_MAX` times that limit.
+ * Writes are throttled once the memtable reaches `MEMTABLE_THROTTLE_FACTOR` times its size limit, and rejected at
+ * `MEMTABLE_REJECT_FACTOR` times that limit.
  */
-const MEMTABLE_FACTOR_SLOW = 1.5;
-const MEMTABLE_FACTOR_MAX = 2;
+const MEMTABLE_THROTTLE_FACTOR = 1.5;
+const MEMTABLE_REJECT_FACTOR = 2;
 
 export class LsmEngine implements VersionEngine {
   readonly #tree: Tree;
@@ -36,22 +36,22 @@ export class LsmEngine implements VersionEngine {
   #memtable = new MemoryEngine();
   /** These read-only memtables are being flushed, or wait for the next flush after a failed one. They are sorted newest first. */
   #frozenMemtables: readonly MemoryEngine[] = [];
-  #runningFlush: CheckpointSteps | undefined;
+  #runningFlush: StepwiseCheckpointWriter | undefined;
   #flushesDone = 0;
-  /** The compacted revision, which is the highest revision that was passed to {@link compact}. */
-  #horizon: number;
+  /** The highest revision that was passed to {@link compact}. */
+  #compactedRevision: number;
   #lastRevision: number;
-  #lastSub = -1;
-  readonly #openIterators = new Set<OpenIterator<Version>>();
+  #lastSubRevision = -1;
+  readonly #openIterators = new Set<IteratorWithCleanup<Version>>();
   #isClosed = false;
-  /** Whether the tree is about to be replaced. */
+  /** Whether writing is paused because a received checkpoint is about to replace the tree. */
   #isSuspended = false;
 
   /** @param tree the tree, which only this engine may use. The caller must close the tree. */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactionScheduler = new CompactionScheduler(tree, compactor);
-    this.#horizon = tree.state.horizon;
+    this.#compactedRevision = tree.state.horizon;
     this.#lastRevision = findHighestRevision(tree.state);
   }
 
@@ -61,7 +61,7 @@ export class LsmEngine implements VersionEngine {
     const memtableFactor = this.#memtable.approximateBytes / memtableBytesMax;
     return Math.max(
       computePressure(level0Count, computeUrgentThreshold(level0TablesMax) - 1, level0TablesMax),
-      computePressure(memtableFactor, MEMTABLE_FACTOR_SLOW, MEMTABLE_FACTOR_MAX),
+      computePressure(memtableFactor, MEMTABLE_THROTTLE_FACTOR, MEMTABLE_REJECT_FACTOR),
     );
   }
 
@@ -109,16 +109,16 @@ export class LsmEngine implements VersionEngine {
   put(version: Version): void {
     assert(!this.#isClosed, 'The engine is closed');
     const { revision, sub } = version;
-    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSubRevision);
     assert(isInOrder, 'Versions must be put in revision order');
     this.#memtable.put(version);
     this.#lastRevision = revision;
-    this.#lastSub = sub;
+    this.#lastSubRevision = sub;
     if (this.#runningFlush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
     // A committed entry cannot be rejected, but memory must stay bounded. So if the memtable is too large, this put blocks until
     // the previous memtable is flushed.
-    if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#runningFlush.finish();
+    if (this.#memtable.approximateBytes >= MEMTABLE_REJECT_FACTOR * memtableBytesMax) this.#runningFlush.finish();
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
@@ -136,14 +136,14 @@ export class LsmEngine implements VersionEngine {
 
   collectHistory(compactedRevision: number): Generator<undefined, History> {
     const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
-    return buildSpooledHistory(this.#tree, run, { horizon: compactedRevision, upToRevision: this.#lastRevision });
+    return sortHistoryExternally(this.#tree, run, { horizon: compactedRevision, upToRevision: this.#lastRevision });
   }
 
   /**
    * Old revisions are dropped only after the next durable checkpoint. Until then, a restart may replay entries that read them.
    */
   compact(revision: number): void {
-    this.#horizon = Math.max(this.#horizon, revision);
+    this.#compactedRevision = Math.max(this.#compactedRevision, revision);
   }
 
   doBackgroundWork(): boolean {
@@ -156,12 +156,12 @@ export class LsmEngine implements VersionEngine {
    *
    * @param onDurable called once the checkpoint is durable
    */
-  beginFlush(checkpoint: Checkpoint, onDurable: () => void): CheckpointSteps {
+  beginFlush(checkpoint: Checkpoint, onDurable: () => void): StepwiseCheckpointWriter {
     assert(!this.#isClosed, 'The engine is closed');
     assert(this.#runningFlush === undefined && !this.#isSuspended, 'Another checkpoint is being written');
     if (this.#memtable.versionCount > 0) this.#frozenMemtables = [this.#memtable, ...this.#frozenMemtables];
     this.#memtable = new MemoryEngine();
-    this.#runningFlush = new CheckpointSteps(this.#flushFrozen(checkpoint, onDurable));
+    this.#runningFlush = new StepwiseCheckpointWriter(this.#flushFrozen(checkpoint, onDurable));
     return this.#runningFlush;
   }
 
@@ -169,7 +169,7 @@ export class LsmEngine implements VersionEngine {
     try {
       // After a failure the frozen memtables stay readable, and become part of the next flush.
       const memtables = this.#frozenMemtables;
-      yield* flushMemtables({ tree: this.#tree, memtables, horizon: this.#horizon, checkpoint });
+      yield* flushMemtables({ tree: this.#tree, memtables, horizon: this.#compactedRevision, checkpoint });
     } finally {
       this.#runningFlush = undefined;
     }
@@ -179,7 +179,10 @@ export class LsmEngine implements VersionEngine {
     onDurable();
   }
 
-  /** Stops compactions and writes nothing until {@link restart}, because the tree is about to be replaced. */
+  /**
+   * Stops compactions and writes nothing until {@link resumeAfterInstall}, because a received checkpoint is about to replace the
+   * tree.
+   */
   suspend(): void {
     assert(this.#runningFlush === undefined, 'Cannot install a checkpoint while writing one');
     this.#isSuspended = true;
@@ -187,14 +190,14 @@ export class LsmEngine implements VersionEngine {
   }
 
   /** Drops the memtables and ends all iterators, after the tree has been replaced. */
-  restart(): void {
+  resumeAfterInstall(): void {
     this.#isSuspended = false;
     this.#endIterators();
     this.#memtable = new MemoryEngine();
     this.#frozenMemtables = [];
-    this.#horizon = this.#tree.state.horizon;
+    this.#compactedRevision = this.#tree.state.horizon;
     this.#lastRevision = findHighestRevision(this.#tree.state);
-    this.#lastSub = -1;
+    this.#lastSubRevision = -1;
   }
 
   /** Ends all iterators, and aborts any flush or compaction. */
@@ -209,7 +212,7 @@ export class LsmEngine implements VersionEngine {
   #getFromTable(table: LevelTable, key: string, revision: number): Version | undefined {
     const { meta } = table;
     if (meta.revisionMin > revision || key < meta.first || key > meta.last) return undefined;
-    return this.#tree.table(meta).get(key, revision);
+    return this.#tree.getTable(meta).get(key, revision);
   }
 
   /**
@@ -220,7 +223,7 @@ export class LsmEngine implements VersionEngine {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
     const memtables = [this.#memtable, ...this.#frozenMemtables].filter(({ versionCount }) => versionCount > 0);
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
-    const openRun = (table: LevelTable): Run => this.#tree.table(table.meta).scan(range);
+    const openRun = (table: LevelTable): Run => this.#tree.getTable(table.meta).scan(range);
     for (const [level, tables] of this.#tree.state.levels.entries()) {
       const selectedTables = findTablesInRange(level, tables, range).filter(shouldRead);
       if (level === 0) for (const table of selectedTables) runs.push(openRun(table));
@@ -232,10 +235,10 @@ export class LsmEngine implements VersionEngine {
   /** Wraps a run so that the tree keeps its files until the run ends, and so that closing the engine ends the run. */
   #trackRun(run: Run): Run {
     assert(!this.#isClosed, 'The engine is closed');
-    const epoch = this.#tree.hold();
-    const iterator = new OpenIterator(run, (endedIterator) => {
+    const epoch = this.#tree.pinFiles();
+    const iterator = new IteratorWithCleanup(run, (endedIterator) => {
       this.#openIterators.delete(endedIterator);
-      this.#tree.release(epoch);
+      this.#tree.unpinFiles(epoch);
     });
     this.#openIterators.add(iterator);
     return iterator;

@@ -14,12 +14,12 @@ import type { FileSystem } from '../fs.ts';
 import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
 import { findIncomingFiles } from './incoming-files.ts';
-import { IncomingTables, discardIncomingFiles } from './incoming-tables.ts';
+import { IncomingLsmCheckpoint, discardIncomingFiles } from './incoming-tables.ts';
 import { EMPTY_LEVELS, applyLevelsEdit } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
 import { readStateFile } from './state-file.ts';
 import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
-import { TablesSource } from './tables-source.ts';
+import { LsmCheckpointSource } from './tables-source.ts';
 import { Tree } from './tree.ts';
 
 export interface LsmStoreOptions {
@@ -30,7 +30,7 @@ export interface LsmStoreOptions {
   readonly options?: LsmOptions;
   /** Runs compactions on another thread. Without one, the engine runs them on this thread, in short steps. */
   readonly compactor?: Compactor;
-  /** A new manifest is started when the edits reach this size. */
+  /** A new manifest is started when the edits in the current manifest reach this size. */
   readonly manifestEditBytesMax?: number;
 }
 
@@ -38,7 +38,7 @@ export class LsmStore implements CheckpointStore {
   readonly engine: LsmEngine;
   newestCheckpoint: Checkpoint | undefined;
   readonly #tree: Tree;
-  #incoming: IncomingTables | undefined;
+  #incoming: IncomingLsmCheckpoint | undefined;
 
   /**
    * Opens or creates a store. Tables are opened on demand, so that a large store opens as fast as a small one.
@@ -68,7 +68,7 @@ export class LsmStore implements CheckpointStore {
   }
 
   get mayHaveLostNewerCheckpoint(): boolean {
-    return this.#tree.wasTorn;
+    return this.#tree.hadTornManifest;
   }
 
   get isCheckpointDue(): boolean {
@@ -84,9 +84,9 @@ export class LsmStore implements CheckpointStore {
     });
   }
 
-  openSource(): TablesSource {
+  openSource(): LsmCheckpointSource {
     assert(this.newestCheckpoint !== undefined, 'Expected a checkpoint to send');
-    return new TablesSource(this.#tree);
+    return new LsmCheckpointSource(this.#tree);
   }
 
   receive(identity: SnapshotIdentity): IncomingCheckpoint {
@@ -97,22 +97,22 @@ export class LsmStore implements CheckpointStore {
       if (isSameIdentity(identity, files.identity)) resumedFiles = files;
       else discardIncomingFiles(tree, files);
     }
-    this.#incoming = new IncomingTables(tree, identity, resumedFiles);
+    this.#incoming = new IncomingLsmCheckpoint(tree, identity, resumedFiles);
     return this.#incoming;
   }
 
   install(incoming: IncomingCheckpoint): Checkpoint {
-    assert(incoming instanceof IncomingTables, 'Expected a checkpoint that this store received');
+    assert(incoming instanceof IncomingLsmCheckpoint, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
     const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
-    // The engine is suspended first, and stays suspended if the manifest edit below fails. After a failed edit, the next
-    // successful edit deletes the files that the failed edit added. So a flush or a compaction would delete the received files
-    // before the installation is retried.
+    // The engine is suspended first, so that it cannot edit the manifest until the installation has succeeded. If `replace()`
+    // fails, the next successful edit deletes the files that `replace()` tried to add. A flush or a compaction would thus delete
+    // the received files before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, horizon: 0 });
-    this.engine.restart();
+    this.engine.resumeAfterInstall();
     this.newestCheckpoint = checkpoint;
     removeQuietly(this.#tree.fs, headerPath);
     return checkpoint;

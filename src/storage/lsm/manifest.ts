@@ -3,11 +3,11 @@
  *
  *   CURRENT           MANIFEST-000007 1234 0a1b2c3d     the current manifest, its durable size when it became current, and the
  *                                                       CRC-32 of the preceding text; replaced atomically
- *   MANIFEST-000007   records (../wal/record.ts), with the manifest's number as their segment: first the whole state,
- *                     then edits, each followed by a mark (an empty record) once it is durable
+ *   MANIFEST-000007   records (../wal/record.ts), whose segment number is the manifest's number: first the whole state,
+ *                     then edits, each followed by a sync mark (an empty record) once it is durable
  *
- * An invalid record with no later mark is a torn tail, and is dropped. Records before a mark were durable, so an invalid one
- * means corruption. If a crash left a torn tail or an edit without its mark, the state is written to a new manifest.
+ * An invalid record with no later sync mark is a torn tail, and is dropped. Records before a sync mark were durable, so an invalid one
+ * means corruption. If a crash left a torn tail or an edit without its sync mark, the state is written to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
@@ -30,7 +30,7 @@ import {
 } from './tree-state.ts';
 
 const EDIT_RECORD = 1;
-const MARK_RECORD = 2;
+const SYNC_MARK_RECORD = 2;
 
 /** A new manifest is started when the edits exceed both this size and the size of the state itself. */
 export const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
@@ -56,9 +56,9 @@ export interface StoredManifest {
   /** The file is known to be durable up to this offset. */
   readonly durableOffset: number;
   /** The size of the first record, which holds the whole state. */
-  readonly baseBytes: number;
+  readonly firstRecordBytes: number;
   /**
-   * Whether invalid bytes follow the valid records. This is usually a torn tail, but damage to both the last edit and its mark
+   * Whether invalid bytes follow the valid records. This is usually a torn tail, but damage to both the last edit and its sync mark
    * looks the same.
    */
   readonly isTorn: boolean;
@@ -68,7 +68,7 @@ export interface StoredManifest {
 
 export class Manifest {
   /** Whether a torn tail was dropped when the manifest was opened. */
-  readonly wasTorn: boolean;
+  readonly hadTornTail: boolean;
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #editBytesMax: number;
@@ -79,9 +79,12 @@ export class Manifest {
   #endOffset = 0;
   /** The file is durable up to this offset. */
   #durableOffset = 0;
-  #baseBytes = 0;
-  /** Whether a write has failed. It is then unknown which manifest on disk is current, or where that manifest ends. */
-  #isUncertain = false;
+  #firstRecordBytes = 0;
+  /**
+   * Whether a write has failed. The flag is set before each write and cleared once the write succeeds. After a failure it is
+   * unknown which manifest on disk is current, or where that manifest ends.
+   */
+  #hasFailedWrite = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
   #supersededNumbers: number[] = [];
 
@@ -96,7 +99,7 @@ export class Manifest {
     this.#editBytesMax = options.editBytesMax ?? MANIFEST_EDIT_BYTES_MAX;
     const stored = readManifest(options);
     if (stored !== undefined) options.verify?.(stored);
-    this.wasTorn = stored?.isTorn ?? false;
+    this.hadTornTail = stored?.isTorn ?? false;
     this.#number = stored?.number ?? 0;
     if (stored === undefined || !stored.isClean) {
       this.#replaceOrClose(stored?.state ?? EMPTY_STATE);
@@ -106,7 +109,7 @@ export class Manifest {
     this.#file = this.#fs.open(this.#getPath(stored.number), 'readWrite');
     this.#endOffset = stored.endOffset;
     this.#durableOffset = stored.durableOffset;
-    this.#baseBytes = stored.baseBytes;
+    this.#firstRecordBytes = stored.firstRecordBytes;
   }
 
   /** The state that is known to be durable. */
@@ -120,17 +123,17 @@ export class Manifest {
 
   /**
    * Appends an edit, which is durable on return. After a StorageError it is unknown whether the edit is durable, so the files of
-   * both states must be kept until another edit succeeds.
+   * both the old and the new state must be kept until another edit succeeds.
    */
   append(edit: TreeEdit): void {
     const newState = applyTreeEdit(this.#state, edit);
     if (typeof newState === 'string') assert(false, `Bad edit of the tree: ${newState}`);
-    const isTooLarge = this.#endOffset - this.#baseBytes > Math.max(this.#editBytesMax, this.#baseBytes);
-    if (this.#isUncertain || isTooLarge) {
+    const isTooLarge = this.#endOffset - this.#firstRecordBytes > Math.max(this.#editBytesMax, this.#firstRecordBytes);
+    if (this.#hasFailedWrite || isTooLarge) {
       this.replace(newState);
       return;
     }
-    this.#isUncertain = true;
+    this.#hasFailedWrite = true;
     const file = this.#file;
     assert(file !== undefined, 'Expected the manifest to be open');
     const editEnd =
@@ -138,16 +141,16 @@ export class Manifest {
       this.#writeRecord(file, { type: EDIT_RECORD, offset: this.#endOffset, syncedOffset: this.#durableOffset }, edit);
     file.sync();
     this.#durableOffset = editEnd;
-    // The mark is not synced. It becomes durable only with the sync of the next edit, so `#durableOffset` does not include the
-    // mark.
-    this.#endOffset = editEnd + this.#writeRecord(file, { type: MARK_RECORD, offset: editEnd, syncedOffset: editEnd });
+    // The sync mark itself becomes durable only when the next edit is synced, so `#durableOffset` does not include it.
+    this.#endOffset =
+      editEnd + this.#writeRecord(file, { type: SYNC_MARK_RECORD, offset: editEnd, syncedOffset: editEnd });
     this.#state = newState;
-    this.#isUncertain = false;
+    this.#hasFailedWrite = false;
   }
 
   /** Starts a new manifest that holds only `state`. It is durable on return. Errors are as for {@link append}. */
   replace(state: TreeState): void {
-    this.#isUncertain = true;
+    this.#hasFailedWrite = true;
     this.#file?.close();
     this.#file = undefined;
     if (this.#number > 0) this.#supersededNumbers.push(this.#number);
@@ -156,17 +159,21 @@ export class Manifest {
     if (this.#fs.exists(this.#getPath(number))) this.#fs.remove(this.#getPath(number));
     const file = this.#fs.open(this.#getPath(number), 'create');
     this.#file = file;
-    const baseBytes = this.#writeRecord(file, { type: EDIT_RECORD, offset: 0, syncedOffset: 0 }, createFullEdit(state));
+    const firstRecordBytes = this.#writeRecord(
+      file,
+      { type: EDIT_RECORD, offset: 0, syncedOffset: 0 },
+      createFullEdit(state),
+    );
     file.sync();
     this.#fs.syncDirectory(this.#directory);
-    const text = `${formatManifestName(number)} ${baseBytes}`;
+    const text = `${formatManifestName(number)} ${firstRecordBytes}`;
     const line = `${text} ${formatHex32(crc32(encodeUtf8(text)))}\n`;
     replaceFile(this.#fs, this.#directory, CURRENT_FILE_NAME, [encodeUtf8(line)]);
     this.#state = state;
-    this.#endOffset = baseBytes;
-    this.#durableOffset = baseBytes;
-    this.#baseBytes = baseBytes;
-    this.#isUncertain = false;
+    this.#endOffset = firstRecordBytes;
+    this.#durableOffset = firstRecordBytes;
+    this.#firstRecordBytes = firstRecordBytes;
+    this.#hasFailedWrite = false;
     for (const oldNumber of this.#supersededNumbers) removeQuietly(this.#fs, this.#getPath(oldNumber));
     this.#supersededNumbers = [];
   }
@@ -176,7 +183,10 @@ export class Manifest {
     this.#file = undefined;
   }
 
-  /** Calls {@link replace} for the constructor. It closes the file after an error, because the caller has no object to close. */
+  /**
+   * Calls {@link replace}, and closes the file if that fails. The constructor needs this, because its caller cannot call
+   * {@link close} after it throws.
+   */
   #replaceOrClose(state: TreeState): void {
     try {
       this.replace(state);
@@ -186,7 +196,7 @@ export class Manifest {
     }
   }
 
-  /** Writes an edit, or a mark if there is no edit. Returns the size of the record. */
+  /** Writes an edit, or a sync mark if there is no edit. Returns the size of the record. */
   #writeRecord(
     file: File,
     { type, offset, syncedOffset }: { readonly type: number; readonly offset: number; readonly syncedOffset: number },
@@ -225,14 +235,14 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
       break;
     }
     if (record.type === EDIT_RECORD) state = applyEditRecord(path, endOffset, state, record.payload);
-    else if (record.type !== MARK_RECORD)
+    else if (record.type !== SYNC_MARK_RECORD)
       throw createCorruptionError(path, `record at offset ${endOffset} has type ${record.type}`);
     durableOffset = Math.max(durableOffset, record.syncedOffset);
     endOffset += record.bytes;
   }
   if (endOffset < durableOffset)
     throw createDamageError(path, `it ends at ${endOffset}, expected ${durableOffset} bytes at least`);
-  // The manifest is clean if at most one mark follows its durable part.
+  // The manifest is clean if at most one sync mark follows its durable part.
   const isTorn = endOffset < bytes.length;
   const isClean = !isTorn && endOffset - durableOffset <= RECORD_HEADER_BYTES;
   return {
@@ -240,7 +250,7 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
     state,
     endOffset,
     durableOffset,
-    baseBytes: current.durableOffset,
+    firstRecordBytes: current.durableOffset,
     isTorn,
     isClean,
   };

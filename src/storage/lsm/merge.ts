@@ -13,14 +13,14 @@ export function mergeRuns(runs: readonly Run[]): Run {
 }
 
 function* mergeMany(runs: readonly Run[]): Run {
-  // The sources are kept sorted by their current versions. An advanced source rarely moves far in this array, since versions that
-  // are adjacent in a run are often adjacent in the result.
+  // The sources are kept sorted by their current versions. After a source advances, its position in this array rarely changes
+  // much, because versions that are adjacent in a run are often adjacent in the result.
   const sources: Source[] = [];
   let lastVersion: Version | undefined;
   try {
-    for (const [rank, run] of runs.entries()) {
+    for (const [runIndex, run] of runs.entries()) {
       const { done, value } = run.next();
-      if (done !== true) sources.push({ run, rank, head: value });
+      if (done !== true) sources.push({ run, runIndex, head: value });
     }
     // oxlint-disable-next-line no-array-sort -- the array is not shared
     sources.sort(compareSources);
@@ -46,7 +46,7 @@ export function* filterByRevision(run: Run, afterRevision: number, upToRevision:
 
 /** Yields the newest version at or below `revision` of each key that exists at that revision. */
 export function filterVisible(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
-  return selectNewest(run, revision, { shouldKeepLater: false, shouldKeepTombstones: false }, onSkip);
+  return selectNewest(run, revision, { shouldKeepNewer: false, shouldKeepTombstones: false }, onSkip);
 }
 
 /**
@@ -55,14 +55,14 @@ export function filterVisible(run: Run, revision: number, onSkip?: (version: Ver
  * `compactedRevision` are dropped too.
  */
 export function dropCompacted(run: Run, compactedRevision: number, isDeepest: boolean): Run {
-  return selectNewest(run, compactedRevision, { shouldKeepLater: true, shouldKeepTombstones: !isDeepest });
+  return selectNewest(run, compactedRevision, { shouldKeepNewer: true, shouldKeepTombstones: !isDeepest });
 }
 
 /** A run and its current version. */
 interface Source {
   readonly run: Run;
-  /** The index of the run. Of two equal versions, the one with the lower rank is kept. */
-  readonly rank: number;
+  /** If two runs have the same version, the copy from the run with the lower index is kept. */
+  readonly runIndex: number;
   head: Version;
 }
 
@@ -91,11 +91,11 @@ function advanceFirstSource(sources: Source[], first: Source): void {
 }
 
 function compareSources(a: Source, b: Source): number {
-  return compareVersions(a.head, b.head) || a.rank - b.rank;
+  return compareVersions(a.head, b.head) || a.runIndex - b.runIndex;
 }
 
 /**
- * Yields each key's newest version at or below `revision`. The options decide whether later versions and tombstones are yielded
+ * Yields each key's newest version at or below `revision`. The options decide whether newer versions and tombstones are yielded
  * too.
  */
 function* selectNewest(
@@ -103,18 +103,18 @@ function* selectNewest(
   revision: number,
   options: {
     /** Whether versions above the revision are yielded too. */
-    readonly shouldKeepLater: boolean;
+    readonly shouldKeepNewer: boolean;
     /** Whether a key's newest version is yielded even if it is a tombstone. */
     readonly shouldKeepTombstones: boolean;
   },
   onSkip?: (version: Version) => void,
 ): Run {
-  const { shouldKeepLater, shouldKeepTombstones } = options;
+  const { shouldKeepNewer, shouldKeepTombstones } = options;
   /** The last key whose newest version was found. Its remaining versions are older, and are skipped. */
   let resolvedKey: string | undefined;
   for (const version of run) {
     if (version.revision > revision) {
-      if (shouldKeepLater) yield version;
+      if (shouldKeepNewer) yield version;
       else onSkip?.(version);
     } else if (version.key !== resolvedKey) {
       resolvedKey = version.key;

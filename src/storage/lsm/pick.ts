@@ -6,7 +6,7 @@ import {
   type Levels,
   type LevelTable,
   sumTableBytes,
-  hasOverlapBelow,
+  hasOverlapInDeeperLevel,
   computeKeyRange,
   computeLevelLimit,
   findOverlapping,
@@ -17,13 +17,13 @@ import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 const OBSOLETE_RATIO_MIN = 1 / 4;
 
 /**
- * A merge below level 0 reads at most about this many full tables, because a compaction of level 0 may have to wait for that
- * merge.
+ * A merge that starts in level 1 or deeper is limited to about this many full tables, so that it does not delay an urgent
+ * compaction of level 0 for long.
  */
 const MERGED_TABLES_MAX = 16;
 
 /** Level 0 gets priority once it has this fraction of its maximum number of tables. */
-const URGENT_RATIO = 3 / 4;
+const LEVEL0_URGENT_RATIO = 3 / 4;
 
 export interface PickInput {
   readonly levels: Levels;
@@ -43,12 +43,12 @@ export interface CompactionPlan {
   /** Whether no deeper level has any of these keys. */
   readonly isDeepest: boolean;
   /** Whether there is nothing to merge, so that the table moves down unchanged. */
-  readonly isMove: boolean;
+  readonly isTrivialMove: boolean;
 }
 
 /** Returns the number of tables at which level 0 gets priority, and at which writes begin to be throttled. */
 export function computeUrgentThreshold(level0TablesMax: number): number {
-  return Math.ceil(level0TablesMax * URGENT_RATIO);
+  return Math.ceil(level0TablesMax * LEVEL0_URGENT_RATIO);
 }
 
 /**
@@ -66,7 +66,9 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
     const tables = at(levels, level);
     const score =
-      level === 0 ? tables.length / options.level0Tables : sumTableBytes(tables) / computeLevelLimit(level, options);
+      level === 0
+        ? tables.length / options.level0CompactionTrigger
+        : sumTableBytes(tables) / computeLevelLimit(level, options);
     const isDue = level === 0 ? score >= 1 : score > 1;
     if (!isDue || score <= highestScore) continue;
     dueLevel = level;
@@ -86,14 +88,14 @@ function planMergeDown(
 ): CompactionPlan {
   const toLevel = fromLevel + 1;
   const inputs = [...tables, ...findOverlapping(at(levels, toLevel), computeKeyRange(tables))];
-  const isDeepest = !hasOverlapBelow(levels, toLevel, inputs);
-  return { reason, fromLevel, toLevel, inputs, isDeepest, isMove: inputs.length === 1 };
+  const isDeepest = !hasOverlapInDeeperLevel(levels, toLevel, inputs);
+  return { reason, fromLevel, toLevel, inputs, isDeepest, isTrivialMove: inputs.length === 1 };
 }
 
 /**
  * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. One large
- * merge is cheaper than several small ones: each merge has to wait for the node's event loop, and adjacent tables often overlap
- * the same table of the next level.
+ * merge is cheaper than several small ones: the next merge starts only when the node's event loop gets to it, and adjacent tables
+ * often overlap the same table of the next level.
  */
 function pickNextTables({ levels, options, cursors }: PickInput, level: number): readonly LevelTable[] {
   const tables = at(levels, level);
@@ -127,7 +129,7 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
   let highestRatio = 0;
   for (const tables of levels) {
     for (const table of tables) {
-      const ratio = estimateDroppable(table, horizon) / table.meta.versions;
+      const ratio = estimateDroppableVersions(table, horizon) / table.meta.versions;
       if (ratio <= highestRatio) continue;
       bestTable = table;
       highestRatio = ratio;
@@ -137,24 +139,24 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
   const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
   if (level === 0) return planMergeDown(levels, 0, at(levels, 0), 'history');
-  if (hasOverlapBelow(levels, level, [bestTable])) return planMergeDown(levels, level, [bestTable], 'history');
+  if (hasOverlapInDeeperLevel(levels, level, [bestTable])) return planMergeDown(levels, level, [bestTable], 'history');
   return {
     reason: 'history',
     fromLevel: level,
     toLevel: level,
     inputs: [bestTable],
     isDeepest: true,
-    isMove: false,
+    isTrivialMove: false,
   };
 }
 
 /**
  * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The versions that may be dropped
- * lie between `writtenHorizon`, the compacted revision when the table was written, and `horizon`, the compacted revision now.
+ * lie between `compactedRevisionAtWrite`, the compacted revision when the table was written, and `horizon`, the compacted revision now.
  * Revisions are assumed to be spread evenly.
  */
-function estimateDroppable({ meta, horizon: writtenHorizon }: LevelTable, horizon: number): number {
-  const fromRevision = Math.max(writtenHorizon, meta.revisionMin - 1);
+function estimateDroppableVersions({ meta, horizon: compactedRevisionAtWrite }: LevelTable, horizon: number): number {
+  const fromRevision = Math.max(compactedRevisionAtWrite, meta.revisionMin - 1);
   const toRevision = Math.min(horizon, meta.revisionMax);
   if (meta.obsolete === 0 || toRevision <= fromRevision) return 0;
   if (toRevision === meta.revisionMax) return meta.obsolete;

@@ -1,6 +1,6 @@
 /**
  * Deletes files that the tree no longer uses, once no reader can still read them. Each change of the tree begins a new epoch. A
- * reader holds the epoch in which it began, which keeps the files of that epoch from being deleted.
+ * reader acquires the current epoch when it begins, and the files of that epoch are not deleted until the reader releases it.
  */
 import { assert } from '../../lib/assert.ts';
 
@@ -23,12 +23,12 @@ export class FileRetention {
   #retiredFiles: RetiredFile[] = [];
 
   /** Registers a reader, and returns the epoch that it must pass to {@link release}. */
-  hold(): number {
+  acquire(): number {
     this.#readerCounts.set(this.epoch, (this.#readerCounts.get(this.epoch) ?? 0) + 1);
     return this.epoch;
   }
 
-  /** Unregisters a reader. The next {@link sweep} deletes the files that only this reader kept. */
+  /** Unregisters a reader. The next {@link deleteUnreferenced} deletes the files that only this reader kept. */
   release(epoch: number): void {
     const readerCount = this.#readerCounts.get(epoch);
     assert(readerCount !== undefined, 'Cannot release an epoch that is not held');
@@ -43,7 +43,7 @@ export class FileRetention {
   }
 
   /** Deletes the retired files that no reader uses. A reader that began before a file was added does not use that file. */
-  sweep(): void {
+  deleteUnreferenced(): void {
     if (this.#retiredFiles.length === 0) return;
     const heldEpochs = [...this.#readerCounts.keys()];
     const isHeld = ({ addedEpoch, retiredEpoch }: RetiredFile): boolean =>

@@ -1,6 +1,6 @@
 /**
  * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
- * tables, and are merged when they are read. In those tables each key is prefixed with its revision and `sub`, so that key order
+ * tables, and are merged when they are read. In those tables each key is prefixed with its revision and sub-revision, so that key order
  * is revision order. The manifest does not list these tables, so after a crash the next start removes them.
  */
 import { defined } from '../../lib/assert.ts';
@@ -16,15 +16,15 @@ import type { Tree } from './tree.ts';
 
 /** The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no files. */
 const RUN_SIZE_RATIO = 1 / 4;
-/** The approximate memory that a version takes besides its key and value. */
+/** The approximate memory that a version takes, excluding its key and value. */
 const VERSION_OVERHEAD_BYTES = 256;
 /** Examining this many versions takes about a millisecond. */
 const VERSIONS_PER_STEP = 1024;
 /** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
 const BLOCK_BYTES = 64 * 1024;
 /** The temporary tables must leave this fraction of the free disk space for other writes. */
-const FREE_RATIO_MIN = 1 / 8;
-/** The length of the key prefix, which consists of the revision (eight bytes) and `sub` (four bytes). */
+const RESERVED_SPACE_RATIO = 1 / 8;
+/** The length of the key prefix, which consists of the revision (eight bytes) and the sub-revision (four bytes). */
 const PREFIX_LENGTH = 12;
 
 /**
@@ -33,7 +33,7 @@ const PREFIX_LENGTH = 12;
  *
  * @param run all versions of the tree; this function closes the run
  */
-export function* buildSpooledHistory(
+export function* sortHistoryExternally(
   tree: Tree,
   run: Run,
   { horizon: compactedRevision, upToRevision }: { readonly horizon: number; readonly upToRevision: number },
@@ -83,10 +83,10 @@ function* writeTemporaryTable(tree: Tree, versions: readonly Version[]): Generat
     tableBytesMax: Infinity,
     blockBytes: BLOCK_BYTES,
     bloomBitsPerKey: 0,
-    freeBytesMin: readFreeBytes(fs, directory) * FREE_RATIO_MIN,
+    freeBytesMin: readFreeBytes(fs, directory) * RESERVED_SPACE_RATIO,
     isTemporary: true,
   });
-  return new Table({ fs, directory, meta: defined(meta, 'table of a run'), cache: blockCache });
+  return new Table({ fs, directory, meta: defined(meta, 'the table written for a sorted run'), cache: blockCache });
 }
 
 function estimateBytes({ key, value }: Version): number {

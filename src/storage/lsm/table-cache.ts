@@ -16,24 +16,27 @@ export interface TableCacheOptions {
   /** The limit for open files. It must be at least 1. */
   readonly openTablesMax: number;
   /** Opens an arbitrary existing file, only to reserve a file descriptor. */
-  readonly openReserveFile: () => File;
+  readonly openPlaceholderFile: () => File;
 }
 
 export class TableCache {
   readonly #options: TableCacheOptions;
   readonly #tables = new Map<number, Table>();
-  /** The tables whose files are open, in eviction order. A table that was used recently gets a second chance. */
+  /**
+   * The tables whose files are open, in eviction order. A table that was used recently is moved to the end instead of being
+   * evicted (the second-chance algorithm).
+   */
   readonly #openTables = new Set<Table>();
   /**
-   * This file is open only to reserve a file descriptor, because applying an entry must not fail for lack of one. The file is
-   * closed when a table needs a descriptor, none is free, and no other table can be closed.
+   * This file is open only to reserve a file descriptor, because applying a Raft entry must not fail for lack of descriptors. The
+   * placeholder is closed as a last resort, when a table cannot be opened and there is no other table to close.
    */
-  #reserveFile: File | undefined;
+  #placeholderFile: File | undefined;
 
   constructor(options: TableCacheOptions) {
     assert(options.openTablesMax >= 1, 'openTablesMax must be at least 1');
     this.#options = options;
-    this.#ensureReserveOpen();
+    this.#ensurePlaceholderOpen();
   }
 
   /** Adds a table, without opening it. */
@@ -67,49 +70,49 @@ export class TableCache {
     this.#tables.delete(number);
     this.#openTables.delete(table);
     table.close();
-    this.#ensureReserveOpen();
+    this.#ensurePlaceholderOpen();
     this.#options.fs.remove(getTablePath(this.#options.directory, number));
   }
 
   /** Closes all files. No table can be used afterwards. */
   close(): void {
     for (const table of this.#tables.values()) table.close();
-    this.#reserveFile?.close();
-    this.#reserveFile = undefined;
+    this.#placeholderFile?.close();
+    this.#placeholderFile = undefined;
     this.#tables.clear();
     this.#openTables.clear();
   }
 
-  #ensureReserveOpen(): void {
-    if (this.#reserveFile !== undefined || this.#openTables.size > 0) return;
+  #ensurePlaceholderOpen(): void {
+    if (this.#placeholderFile !== undefined || this.#openTables.size > 0) return;
     try {
-      this.#reserveFile = this.#options.openReserveFile();
+      this.#placeholderFile = this.#options.openPlaceholderFile();
     } catch (error) {
-      // No descriptor is free. The next table to be opened serves as the reserve.
+      // No descriptor is free. The next table that is opened will hold a descriptor in place of the placeholder.
       if (!(error instanceof StorageError)) throw error;
     }
   }
 
-  /** Frees a descriptor by closing the file of another table, or else the reserved file. */
+  /** Frees a descriptor by closing the file of another table, or else the placeholder file. */
   #freeDescriptor(requestingTable: Table): boolean {
     for (const table of this.#openTables) {
       if (table === requestingTable) continue;
       this.#openTables.delete(table);
       if (table.unload()) return true;
     }
-    const reserveFile = this.#reserveFile;
-    this.#reserveFile = undefined;
-    reserveFile?.close();
-    return reserveFile !== undefined;
+    const placeholderFile = this.#placeholderFile;
+    this.#placeholderFile = undefined;
+    placeholderFile?.close();
+    return placeholderFile !== undefined;
   }
 
   /** Closes files until one more may be opened. */
   #evictToLimit(): void {
-    // A recently used table is moved to the end at most once, so the second pass always finds a table to close.
+    // The loop visits re-added tables again. Their flag is cleared by then, so the loop always finds a table to close.
     for (const table of this.#openTables) {
       if (this.#openTables.size < this.#options.openTablesMax) return;
       this.#openTables.delete(table);
-      if (table.takeUsedFlag()) this.#openTables.add(table);
+      if (table.testAndClearUsedFlag()) this.#openTables.add(table);
       else table.unload();
     }
   }

@@ -7,8 +7,8 @@ import type { ExhaustedResource } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 
 /**
- * The description of a table, which has enough information to choose tables without opening them. Its field names are JSON keys
- * in the manifest.
+ * The metadata of a table, which is enough to select tables for a read or a compaction without opening them. Its field names are
+ * JSON keys in the manifest.
  */
 export interface TableMeta {
   /** The number in the file name, as in `000123.sst`. A tree never reuses a number. */
@@ -27,7 +27,7 @@ export interface TableMeta {
   readonly obsolete: number;
 }
 
-/** The description of a table that is stored in the table's own properties block. */
+/** The metadata that is stored in the table's own properties block. */
 export type TableProperties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
 
 const KEY_SCHEMA: Schema<string> = custom(latin1, {
@@ -104,12 +104,12 @@ export interface LsmOptions {
   readonly bloomBitsPerKey: number;
   readonly cacheBytesMax: number;
   /** A compaction is due when level 0 has this many tables. */
-  readonly level0Tables: number;
+  readonly level0CompactionTrigger: number;
   /** Writes are rejected when level 0 has this many tables. */
   readonly level0TablesMax: number;
-  /** The size limit of level 1. Each deeper level may hold `levelFactor` times as much as the level above it. */
+  /** The size limit of level 1. Each deeper level may hold `levelSizeMultiplier` times as much as the level above it. */
   readonly level1Bytes: number;
-  readonly levelFactor: number;
+  readonly levelSizeMultiplier: number;
   readonly openTablesMax: number;
 }
 
@@ -120,14 +120,14 @@ export const DEFAULT_LSM_OPTIONS: LsmOptions = {
   blockBytes: 4 * 1024,
   bloomBitsPerKey: 10,
   cacheBytesMax: 64 * 2 ** 20,
-  level0Tables: 4,
+  level0CompactionTrigger: 4,
   level0TablesMax: 16,
   level1Bytes: 64 * 2 ** 20,
-  levelFactor: 10,
+  levelSizeMultiplier: 10,
   openTablesMax: 1000,
 };
 
-/** The highest number of levels, level 0 included. */
+/** The maximum number of levels, including level 0. */
 export const LEVELS_MAX = 7;
 
 /** Describes a merge of tables into a deeper level. It is plain data, so that it can be sent to another thread. */

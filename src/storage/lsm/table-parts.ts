@@ -1,4 +1,4 @@
-/** Reads and checks the parts of a table that are not data blocks. */
+/** Reads a table's footer, and validates its index and its properties. */
 import { describeNewerFormat } from '../files.ts';
 import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
@@ -42,7 +42,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const propertiesOffset = readUint64(view, 16);
   const isOrdered = filterOffset < indexOffset && indexOffset < propertiesOffset && propertiesOffset < footerOffset;
   if (!isOrdered || readUint64(view, 24) !== size)
-    throw createCorruptionError(path, footerOffset, 'its parts are out of bounds');
+    throw createCorruptionError(path, footerOffset, 'the offsets or the file size in its footer are invalid');
   return { filterOffset, indexOffset, propertiesOffset, footerOffset };
 }
 
@@ -55,12 +55,11 @@ export function checkHandles(
 ): void {
   let expectedOffset = 0;
   for (const { offset, bytes } of handles) {
-    if (offset !== expectedOffset)
-      throw createCorruptionError(path, indexOffset, 'its blocks do not follow each other');
+    if (offset !== expectedOffset) throw createCorruptionError(path, indexOffset, 'its data blocks are not contiguous');
     expectedOffset += bytes;
   }
   if (expectedOffset !== filterOffset)
-    throw createCorruptionError(path, indexOffset, 'its blocks do not reach the filter');
+    throw createCorruptionError(path, indexOffset, 'its data blocks do not end where the filter block begins');
 }
 
 /**

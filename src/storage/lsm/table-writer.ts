@@ -46,7 +46,7 @@ export const FOOTER_BYTES = 48;
 /** The last eight bytes of every table. */
 export const TABLE_MAGIC: Uint8Array = fromLatin1('OXIDESST');
 
-/** A generous estimate of the bytes that an entry and its restart point need besides the key and value. */
+/** A generous estimate of the size of an entry and its restart point, excluding the key and value. */
 const ENTRY_OVERHEAD_BYTES = 40;
 
 /** Up to this many bytes are buffered for one write call. */
@@ -63,7 +63,7 @@ const BYTES_PER_STEP = 256 * 1024;
  * Writes a run to tables, in short steps. A table may slightly exceed `tableBytesMax`. If the generator fails or is aborted, it
  * removes its files.
  *
- * @returns the descriptions of the tables. The files are synced, but the caller must still sync the directory.
+ * @returns the metadata of the tables. The files are synced, but the caller must still sync the directory.
  */
 export function* writeTables(
   fs: FileSystem,
@@ -86,29 +86,31 @@ export function* writeTables(
   let isDone = false;
   try {
     for (const version of run) {
-      // All versions of a key must be in the same table, because a reader reads only one table of each level below level 0.
-      if (writer !== undefined && writer.bytes >= tableBytesMax && version.key !== lastKey) {
+      // All versions of a key must be in the same table, because a reader reads only one table per level, except in level 0.
+      if (writer !== undefined && writer.estimatedBytes >= tableBytesMax && version.key !== lastKey) {
         metas.push(writer.finish());
         writer = undefined;
       }
       if (writer === undefined) {
         const number = firstNumber + metas.length;
         if (number > lastNumber)
-          throw new StorageError(`Cannot write to "${directory}": it needs more than the reserved file numbers`);
+          throw new StorageError(
+            `Cannot write to "${directory}": the output needs more file numbers than were reserved`,
+          );
         writer = new TableFileWriter({ ...options, fs, number });
         stepStartBytes = 0;
       }
       writer.add(version);
       lastKey = version.key;
       versionsInStep += 1;
-      if (versionsInStep < VERSIONS_PER_STEP && writer.bytes - stepStartBytes < BYTES_PER_STEP) continue;
+      if (versionsInStep < VERSIONS_PER_STEP && writer.estimatedBytes - stepStartBytes < BYTES_PER_STEP) continue;
       if (freeBytesMin > 0 && readFreeBytes(fs, directory) < freeBytesMin) {
         const message = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
         throw new StorageError(message, { cause: { code: 'ENOSPC' } });
       }
       yield undefined;
       versionsInStep = 0;
-      stepStartBytes = writer.bytes;
+      stepStartBytes = writer.estimatedBytes;
     }
     if (writer !== undefined) metas.push(writer.finish());
     isDone = true;
@@ -128,7 +130,7 @@ export interface TableWriterOptions {
   readonly number: number;
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
-  /** Whether the file is not needed after a restart, and therefore not synced. */
+  /** A temporary file is not needed after a restart, so it is not synced. */
   readonly isTemporary?: boolean;
 }
 
@@ -155,14 +157,14 @@ export class TableFileWriter {
   }
 
   /** The estimated size of the table so far. */
-  get bytes(): number {
-    const blockBytes = this.#dataBlock.isEmpty ? 0 : this.#dataBlock.bytes;
-    return this.#output.length + blockBytes + this.#indexBlock.bytes + this.#bloom.bytes + FOOTER_BYTES;
+  get estimatedBytes(): number {
+    const blockBytes = this.#dataBlock.isEmpty ? 0 : this.#dataBlock.byteLength;
+    return this.#output.length + blockBytes + this.#indexBlock.byteLength + this.#bloom.estimatedBytes + FOOTER_BYTES;
   }
 
   /** Adds the next version, in the order of a {@link Run}. */
   add(version: Version): void {
-    assert(this.#isOpen, 'The table is finished');
+    assert(this.#isOpen, 'The table is finished or aborted');
     const { key, revision } = version;
     const { lastVersion } = this.#collector;
     const isTombstone = version.version === 0;
@@ -179,7 +181,7 @@ export class TableFileWriter {
     // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache can
     // reuse.
     if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
-      const freeBytes = this.#options.blockBytes - this.#dataBlock.bytes - ENTRY_OVERHEAD_BYTES;
+      const freeBytes = this.#options.blockBytes - this.#dataBlock.byteLength - ENTRY_OVERHEAD_BYTES;
       if (key.length + version.value.length > freeBytes) this.#endBlock(lastVersion);
     }
     this.#dataBlock.add(version);
@@ -191,18 +193,18 @@ export class TableFileWriter {
    */
   finish(): TableMeta {
     const { lastVersion } = this.#collector;
-    assert(this.#isOpen, 'The table is finished');
+    assert(this.#isOpen, 'The table is finished or aborted');
     assert(lastVersion !== undefined, 'A table has at least one version');
     if (!this.#dataBlock.isEmpty) this.#endBlock(lastVersion);
     const output = this.#output;
     const filterOffset = output.length;
-    output.append(sealBlock(this.#bloom.finish(), BLOCK_KINDS.filter, filterOffset));
+    output.append(appendTrailer(this.#bloom.finish(), BLOCK_KINDS.filter, filterOffset));
     const indexOffset = output.length;
-    output.append(this.#indexBlock.seal(BLOCK_KINDS.index, indexOffset));
+    output.append(this.#indexBlock.finish(BLOCK_KINDS.index, indexOffset));
     const propertiesOffset = output.length;
     const properties = this.#collector.getProperties();
     const content = PROPERTIES_CODEC.encode({ blocks: this.#blockCount, ...properties });
-    output.append(sealBlock(content, BLOCK_KINDS.properties, propertiesOffset));
+    output.append(appendTrailer(content, BLOCK_KINDS.properties, propertiesOffset));
     output.append(encodeFooter(filterOffset, indexOffset, propertiesOffset, output.length));
     const crc = output.finish();
     this.#isOpen = false;
@@ -222,8 +224,8 @@ export class TableFileWriter {
 
   #endBlock(lastVersion: Version): void {
     const offset = this.#output.length;
-    const bytes = this.#dataBlock.seal(BLOCK_KINDS.data, offset);
-    this.#indexBlock.addHandle(lastVersion.key, lastVersion.revision, offset, bytes.length);
+    const bytes = this.#dataBlock.finish(BLOCK_KINDS.data, offset);
+    this.#indexBlock.addIndexEntry(lastVersion.key, lastVersion.revision, offset, bytes.length);
     this.#blockCount++;
     this.#output.append(bytes);
   }
@@ -232,7 +234,7 @@ export class TableFileWriter {
 /** Writes the file sequentially, in large pieces. */
 class BufferedOutput {
   readonly #file: File;
-  readonly #isDurable: boolean;
+  readonly #shouldSync: boolean;
   /** The buffer is not zeroed, since most tables use little of it. */
   readonly #chunk: Uint8Array = Buffer.allocUnsafeSlow(CHUNK_BYTES);
   #chunkLength = 0;
@@ -240,9 +242,9 @@ class BufferedOutput {
   #syncedBytes = 0;
   #crc32 = 0;
 
-  constructor(file: File, isDurable: boolean) {
+  constructor(file: File, shouldSync: boolean) {
     this.#file = file;
-    this.#isDurable = isDurable;
+    this.#shouldSync = shouldSync;
   }
 
   get length(): number {
@@ -262,7 +264,7 @@ class BufferedOutput {
   /** Syncs the file unless it is temporary, closes it, and returns its checksum. */
   finish(): number {
     this.#flush();
-    if (this.#isDurable) this.#file.sync();
+    if (this.#shouldSync) this.#file.sync();
     this.#file.close();
     return this.#crc32;
   }
@@ -280,14 +282,14 @@ class BufferedOutput {
     this.#crc32 = crc32(bytes, 0, bytes.length, this.#crc32);
     this.#file.write(bytes, this.#writtenBytes);
     this.#writtenBytes += bytes.length;
-    if (!this.#isDurable || this.#writtenBytes - this.#syncedBytes < SYNC_INTERVAL_BYTES) return;
+    if (!this.#shouldSync || this.#writtenBytes - this.#syncedBytes < SYNC_INTERVAL_BYTES) return;
     this.#file.sync();
     this.#syncedBytes = this.#writtenBytes;
   }
 }
 
 /** Returns a block that consists of `content` and its trailer. */
-function sealBlock(content: Uint8Array, kind: BlockKind, offset: number): Uint8Array {
+function appendTrailer(content: Uint8Array, kind: BlockKind, offset: number): Uint8Array {
   const block = new Uint8Array(content.length + TRAILER_BYTES);
   block.set(content);
   block[content.length] = kind;

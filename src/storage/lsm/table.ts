@@ -9,7 +9,7 @@ import type { File, FileSystem } from '../fs.ts';
 import { formatHex32 } from '../wal/record.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
-import { type BlockCache, CacheSlots } from './block-cache.ts';
+import { type BlockCache, CachedTableBlocks } from './block-cache.ts';
 import {
   BLOCK_KINDS,
   Block,
@@ -17,7 +17,7 @@ import {
   type BlockKind,
   createDamageError,
   createCorruptionError,
-  unwrapBlock,
+  verifyAndStripTrailer,
 } from './block.ts';
 import { isValidFilter, mayContain } from './bloom.ts';
 import type { Run, TableMeta } from './table-format.ts';
@@ -36,13 +36,13 @@ export interface TableOptions {
   readonly directory: string;
   readonly meta: TableMeta;
   readonly cache: BlockCache;
-  /** This function is called each time before the file is opened. */
+  /** This function is called just before each time that the file is opened. */
   readonly onOpen?: () => void;
   /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
   readonly freeDescriptor?: () => boolean;
 }
 
-/** The parts of an open table in memory. */
+/** The open file of a table, with the index and the filter that were loaded from it. */
 interface OpenTable {
   readonly file: File;
   readonly index: TableIndex;
@@ -61,7 +61,7 @@ export class Table {
   readonly #onOpen: (() => void) | undefined;
   readonly #freeDescriptor: () => boolean;
   readonly #cache: BlockCache;
-  readonly #slots: CacheSlots;
+  readonly #cachedBlocks: CachedTableBlocks;
   #openTable: OpenTable | undefined;
   #isClosed = false;
   #isRecentlyUsed = false;
@@ -73,7 +73,7 @@ export class Table {
     this.#onOpen = options.onOpen;
     this.#freeDescriptor = options.freeDescriptor ?? ((): boolean => false);
     this.#cache = options.cache;
-    this.#slots = new CacheSlots(options.cache);
+    this.#cachedBlocks = new CachedTableBlocks(options.cache);
   }
 
   /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter rules out most absent keys. */
@@ -124,20 +124,20 @@ export class Table {
   }
 
   #loadBlock(blockNumber: number): Block {
-    const cached = this.#slots.get(blockNumber);
+    const cached = this.#cachedBlocks.get(blockNumber);
     if (cached !== undefined) return cached;
     const { file, index } = this.#ensureOpen();
     const handle = at(index.handles, blockNumber);
     const buffer = this.#cache.allocate(handle.bytes);
     const block = this.#readBlock(file, handle, buffer);
-    this.#slots.set(blockNumber, block, buffer);
+    this.#cachedBlocks.set(blockNumber, block, buffer);
     return block;
   }
 
   /** Works like `#loadBlock`, but does not add the block to the cache. */
   #loadBlockUncached(blockNumber: number): Block {
     const { file, index } = this.#ensureOpen();
-    return this.#slots.get(blockNumber) ?? this.#readBlock(file, at(index.handles, blockNumber));
+    return this.#cachedBlocks.get(blockNumber) ?? this.#readBlock(file, at(index.handles, blockNumber));
   }
 
   /** Verifies every byte. */
@@ -148,7 +148,7 @@ export class Table {
 
   /** Works like {@link verify}, but verifies about 1 MiB per step. */
   *verifyInSteps(): Generator<undefined, void> {
-    // The file is opened again and the parts in memory are ignored, since the bytes on disk are what must be verified.
+    // The file is opened again, and the loaded index and filter are ignored, because the bytes on disk must be verified.
     const file = this.#openForReading();
     try {
       yield* this.#verifyFile(file);
@@ -199,7 +199,7 @@ export class Table {
 
   close(): void {
     this.unload();
-    this.#slots.clear();
+    this.#cachedBlocks.clear();
     this.#isClosed = true;
   }
 
@@ -212,7 +212,7 @@ export class Table {
   }
 
   /** Returns whether the table was used since the last call. */
-  takeUsedFlag(): boolean {
+  testAndClearUsedFlag(): boolean {
     const isUsed = this.#isRecentlyUsed;
     this.#isRecentlyUsed = false;
     return isUsed;
@@ -255,17 +255,17 @@ export class Table {
     const footer = readFooter(file, path, size);
     const { filterOffset, indexOffset, propertiesOffset, footerOffset } = footer;
     const rawBytes = this.#read(file, filterOffset, footerOffset - filterOffset);
-    function unwrapPart(kind: BlockKind, start: number, end: number): Uint8Array {
-      return unwrapBlock(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
+    function extractBlock(kind: BlockKind, start: number, end: number): Uint8Array {
+      return verifyAndStripTrailer(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
     }
-    const filter = unwrapPart(BLOCK_KINDS.filter, filterOffset, indexOffset);
-    if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'it is not a filter');
+    const filter = extractBlock(BLOCK_KINDS.filter, filterOffset, indexOffset);
+    if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'its Bloom filter is invalid');
     const properties = PROPERTIES_CODEC.decodeIfValid(
-      unwrapPart(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
+      extractBlock(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
     );
     if (properties === undefined)
-      throw createCorruptionError(path, propertiesOffset, 'its properties are out of bounds');
-    const block = new Block(unwrapPart(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
+      throw createCorruptionError(path, propertiesOffset, 'its properties block is invalid');
+    const block = new Block(extractBlock(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterOffset, path, indexOffset);
     checkProperties({ blocks: index.handles.length, ...this.meta }, properties, path, propertiesOffset);
@@ -277,7 +277,7 @@ export class Table {
   }
 
   #decodeBlock(rawBytes: Uint8Array, offset: number): Block {
-    return new Block(unwrapBlock(rawBytes, BLOCK_KINDS.data, this.#path, offset), this.#path, offset);
+    return new Block(verifyAndStripTrailer(rawBytes, BLOCK_KINDS.data, this.#path, offset), this.#path, offset);
   }
 
   #read(file: File, offset: number, length: number, buffer?: Uint8Array): Uint8Array {

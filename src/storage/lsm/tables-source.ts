@@ -21,26 +21,26 @@ import type { Tree } from './tree.ts';
  */
 const CACHED_FILE_BYTES_MAX = 16 * 2 ** 20;
 
-interface StreamedFile {
+interface OutgoingFile {
   readonly path: string;
   readonly expected: StreamFile;
   /** The offset of the file in the whole stream. */
   readonly start: number;
   /** Element k is the checksum of the first k slices. The list is complete once the file is verified. */
-  readonly checksums: number[];
+  readonly cumulativeChecksums: number[];
 }
 
-export class TablesSource implements SnapshotSource {
+export class LsmCheckpointSource implements SnapshotSource {
   readonly totalBytes: number;
   readonly crc32: number;
   readonly #tree: Tree;
   readonly #epoch: number;
   readonly #header: Uint8Array;
-  readonly #streamedFiles: readonly StreamedFile[];
+  readonly #outgoingFiles: readonly OutgoingFile[];
   /** The file that was read last, which stays open. */
-  #currentFile: { readonly streamedFile: StreamedFile; readonly file: File } | undefined;
+  #currentFile: { readonly outgoingFile: OutgoingFile; readonly file: File } | undefined;
   /** The verified bytes of the current file, if it is small enough. */
-  #cachedFile: { readonly streamedFile: StreamedFile; readonly bytes: Uint8Array } | undefined;
+  #cachedFile: { readonly outgoingFile: OutgoingFile; readonly bytes: Uint8Array } | undefined;
   #isClosed = false;
 
   /** @param tree must have a checkpoint */
@@ -54,16 +54,16 @@ export class TablesSource implements SnapshotSource {
       ...numbers.map((number) => getTablePath(directory, number)),
     ];
     let start = bytes.length;
-    this.#streamedFiles = files.map((expected, i) => {
-      const streamedFile: StreamedFile = { path: at(paths, i), expected, start, checksums: [0] };
+    this.#outgoingFiles = files.map((expected, i) => {
+      const outgoingFile: OutgoingFile = { path: at(paths, i), expected, start, cumulativeChecksums: [0] };
       start += expected.bytes;
-      return streamedFile;
+      return outgoingFile;
     });
     this.totalBytes = start;
     this.crc32 = computeStreamChecksum(bytes, files);
     this.#header = bytes;
     this.#tree = tree;
-    this.#epoch = tree.hold();
+    this.#epoch = tree.pinFiles();
   }
 
   verifyNext(): boolean {
@@ -76,24 +76,24 @@ export class TablesSource implements SnapshotSource {
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a checkpoint');
     const header = this.#header;
     if (offset < header.length) return header.slice(offset, offset + SNAPSHOT_SLICE_BYTES);
-    const streamedFile = defined(
-      this.#streamedFiles.findLast(({ start }) => start <= offset),
-      'the file of an offset',
+    const outgoingFile = defined(
+      this.#outgoingFiles.findLast(({ start }) => start <= offset),
+      'the file that contains this offset',
     );
-    const file = this.#openFile(streamedFile);
-    this.#verifyFile(streamedFile, file);
-    const fileOffset = offset - streamedFile.start;
-    if (this.#cachedFile?.streamedFile === streamedFile)
+    const file = this.#openFile(outgoingFile);
+    this.#verifyFile(outgoingFile, file);
+    const fileOffset = offset - outgoingFile.start;
+    if (this.#cachedFile?.outgoingFile === outgoingFile)
       return this.#cachedFile.bytes.slice(fileOffset, fileOffset + SNAPSHOT_SLICE_BYTES);
-    const slice = Math.floor(fileOffset / SNAPSHOT_SLICE_BYTES);
-    const bytes = readSlice(streamedFile, file, slice);
-    const checksum = crc32(bytes, 0, bytes.length, at(streamedFile.checksums, slice));
-    if (checksum !== at(streamedFile.checksums, slice + 1))
+    const sliceIndex = Math.floor(fileOffset / SNAPSHOT_SLICE_BYTES);
+    const bytes = readSlice(outgoingFile, file, sliceIndex);
+    const checksum = crc32(bytes, 0, bytes.length, at(outgoingFile.cumulativeChecksums, sliceIndex));
+    if (checksum !== at(outgoingFile.cumulativeChecksums, sliceIndex + 1))
       throw createDamageError(
-        streamedFile,
-        `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
+        outgoingFile,
+        `the bytes from ${sliceIndex * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
-    return bytes.subarray(fileOffset - slice * SNAPSHOT_SLICE_BYTES);
+    return bytes.subarray(fileOffset - sliceIndex * SNAPSHOT_SLICE_BYTES);
   }
 
   close(): void {
@@ -101,51 +101,51 @@ export class TablesSource implements SnapshotSource {
     this.#isClosed = true;
     this.#currentFile?.file.close();
     this.#cachedFile = undefined;
-    this.#tree.release(this.#epoch);
+    this.#tree.unpinFiles(this.#epoch);
   }
 
-  #openFile(streamedFile: StreamedFile): File {
-    if (this.#currentFile?.streamedFile === streamedFile) return this.#currentFile.file;
+  #openFile(outgoingFile: OutgoingFile): File {
+    if (this.#currentFile?.outgoingFile === outgoingFile) return this.#currentFile.file;
     this.#currentFile?.file.close();
     this.#currentFile = undefined;
-    const file = this.#tree.fs.open(streamedFile.path, 'read');
-    this.#currentFile = { streamedFile, file };
+    const file = this.#tree.fs.open(outgoingFile.path, 'read');
+    this.#currentFile = { outgoingFile, file };
     return file;
   }
 
   /** Verifies a whole file, once. Keeps it in memory if it is small enough. */
-  #verifyFile(streamedFile: StreamedFile, file: File): void {
-    const fileBytes = streamedFile.expected.bytes;
+  #verifyFile(outgoingFile: OutgoingFile, file: File): void {
+    const fileBytes = outgoingFile.expected.bytes;
     const sliceCount = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
-    if (streamedFile.checksums.length > sliceCount) return;
+    if (outgoingFile.cumulativeChecksums.length > sliceCount) return;
     this.#cachedFile = undefined;
     const fileBuffer = fileBytes <= CACHED_FILE_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
     const checksums = [0];
-    for (let slice = 0; slice < sliceCount; slice++) {
-      const sliceBuffer = fileBuffer?.subarray(slice * SNAPSHOT_SLICE_BYTES);
-      const bytes = readSlice(streamedFile, file, slice, sliceBuffer);
+    for (let sliceIndex = 0; sliceIndex < sliceCount; sliceIndex++) {
+      const sliceBuffer = fileBuffer?.subarray(sliceIndex * SNAPSHOT_SLICE_BYTES);
+      const bytes = readSlice(outgoingFile, file, sliceIndex, sliceBuffer);
       if (sliceBuffer !== undefined && bytes.buffer !== sliceBuffer.buffer) sliceBuffer.set(bytes);
-      checksums.push(crc32(bytes, 0, bytes.length, at(checksums, slice)));
+      checksums.push(crc32(bytes, 0, bytes.length, at(checksums, sliceIndex)));
     }
     const checksum = at(checksums, sliceCount);
-    if (checksum !== streamedFile.expected.crc32)
+    if (checksum !== outgoingFile.expected.crc32)
       throw createDamageError(
-        streamedFile,
-        `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(streamedFile.expected.crc32)}`,
+        outgoingFile,
+        `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(outgoingFile.expected.crc32)}`,
       );
-    for (const sliceChecksum of checksums.slice(1)) streamedFile.checksums.push(sliceChecksum);
-    if (fileBuffer !== undefined) this.#cachedFile = { streamedFile, bytes: fileBuffer };
+    for (const sliceChecksum of checksums.slice(1)) outgoingFile.cumulativeChecksums.push(sliceChecksum);
+    if (fileBuffer !== undefined) this.#cachedFile = { outgoingFile, bytes: fileBuffer };
   }
 }
 
-function readSlice(streamedFile: StreamedFile, file: File, slice: number, sliceBuffer?: Uint8Array): Uint8Array {
-  const start = slice * SNAPSHOT_SLICE_BYTES;
-  const length = Math.min(SNAPSHOT_SLICE_BYTES, streamedFile.expected.bytes - start);
+function readSlice(outgoingFile: OutgoingFile, file: File, sliceIndex: number, sliceBuffer?: Uint8Array): Uint8Array {
+  const start = sliceIndex * SNAPSHOT_SLICE_BYTES;
+  const length = Math.min(SNAPSHOT_SLICE_BYTES, outgoingFile.expected.bytes - start);
   const bytes = file.read(start, length, sliceBuffer?.subarray(0, length));
-  if (bytes.length < length) throw createDamageError(streamedFile, `it ends at ${start + bytes.length}`);
+  if (bytes.length < length) throw createDamageError(outgoingFile, `it ends at ${start + bytes.length}`);
   return bytes;
 }
 
-function createDamageError(streamedFile: StreamedFile, reason: string): DiskDamageError {
-  return new DiskDamageError(`Cannot send "${streamedFile.path}": ${reason}`);
+function createDamageError(outgoingFile: OutgoingFile, reason: string): DiskDamageError {
+  return new DiskDamageError(`Cannot send "${outgoingFile.path}": ${reason}`);
 }

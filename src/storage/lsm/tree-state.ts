@@ -21,7 +21,7 @@ import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 /** The format version of the manifest and the tables. This program writes this version, and cannot read a newer one. */
 export const LSM_FORMAT = 1;
 
-/** The position of a checkpoint in the log, and the file with its state. */
+/** Describes a checkpoint's state file (state-file.ts), and gives the log position of the checkpoint. */
 export interface StateFile {
   readonly index: number;
   readonly term: number;
@@ -37,8 +37,8 @@ export interface TreeState {
   /** The newest checkpoint, whose versions are in the tables. */
   readonly checkpoint: StateFile | undefined;
   /**
-   * The compacted revision as of the checkpoint. History before this revision may be dropped. A later compaction does not count
-   * until the next checkpoint, because a restart replays the entries after the checkpoint, and those entries may read the older
+   * The compacted revision at the time of the checkpoint. History before this revision may be dropped. The value advances only
+   * with the next checkpoint, because a restart replays the entries after the checkpoint, and those entries may read the older
    * history. The field name is a JSON key in the manifest.
    */
   readonly horizon: number;
@@ -110,8 +110,8 @@ export function applyTreeEdit(state: TreeState, edit: TreeEdit): TreeState | str
   const levels = applyLevelsEdit(state.levels, edit);
   if (typeof levels === 'string') return levels;
   const { checkpoint = state.checkpoint, horizon = state.horizon, nextNumber } = edit;
-  if (horizon < state.horizon) return `it moves the horizon back to ${horizon}`;
-  if (nextNumber < state.nextNumber) return `it moves the next number back to ${nextNumber}`;
+  if (horizon < state.horizon) return `it moves the compacted revision back to ${horizon}`;
+  if (nextNumber < state.nextNumber) return `it moves the next file number back to ${nextNumber}`;
   const numbers = edit.added.map(({ meta }) => meta.number);
   if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.number);
   const unreservedNumber = numbers.find((number) => number >= nextNumber);

@@ -40,7 +40,7 @@ export class Tree {
   /** Files that the manifest did not name when the tree was opened, and that still exist. */
   #orphans: readonly string[] = [];
   /** The files added by failed edits. Until the next edit succeeds, a manifest on disk may name them. */
-  #uncertainFiles: string[] = [];
+  #failedEditPaths: string[] = [];
   #isClosed = false;
 
   /**
@@ -63,13 +63,13 @@ export class Tree {
     });
     try {
       this.#nextFileNumber = this.#checkFiles();
-      const openReserveFile = (): File => fs.open(`${directory}/${this.#manifest.name}`, 'read');
+      const openPlaceholderFile = (): File => fs.open(`${directory}/${this.#manifest.name}`, 'read');
       this.#tableCache = new TableCache({
         fs,
         directory,
         blockCache: this.blockCache,
         openTablesMax,
-        openReserveFile,
+        openPlaceholderFile,
       });
     } catch (error) {
       this.#manifest.close();
@@ -79,24 +79,25 @@ export class Tree {
   }
 
   /** Whether the end of the manifest failed its checksum, and was dropped when the tree was opened. */
-  get wasTorn(): boolean {
-    return this.#manifest.wasTorn;
+  get hadTornManifest(): boolean {
+    return this.#manifest.hadTornTail;
   }
 
   get state(): TreeState {
     return this.#manifest.state;
   }
 
-  /** Returns a table of the current state, or of an earlier state that {@link hold} keeps. */
-  table({ number }: TableMeta): Table {
+  /** Returns a table of the current state, or of an earlier state that was pinned with {@link pinFiles}. */
+  getTable({ number }: TableMeta): Table {
     return this.#tableCache.get(number);
   }
 
   /**
-   * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method if the caller has
-   * not. Opening the tree does not delete orphans, because a manifest that was truncated exactly after a record looks valid, and
-   * the apparent orphans are then live tables. To rule that out, the caller must first check that there is no gap between the
-   * tree's checkpoint and the log.
+   * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method automatically.
+   *
+   * Opening the tree does not delete orphans, because a manifest that was truncated at a record boundary looks valid, and live
+   * tables then look like orphans. To rule that out, the caller must first check that there is no gap between the tree's
+   * checkpoint and the Raft log.
    *
    * @throws StorageError if an orphan cannot be removed
    */
@@ -122,9 +123,9 @@ export class Tree {
   }
 
   /**
-   * Applies an edit, durably. The files that it adds, and their directory, must be synced.
+   * Applies an edit durably. The caller must already have synced the added files and their directory.
    *
-   * @throws StorageError when it is unknown whether the edit is durable; the files of both states are kept until the next edit
+   * @throws StorageError when it is unknown whether the edit is durable; the files of the old and the new state are kept until the next edit
    *   succeeds
    */
   commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
@@ -144,15 +145,15 @@ export class Tree {
     this.#reconcileFiles(previousState);
   }
 
-  /** Keeps all files of the current state from being deleted. Returns the epoch to pass to {@link release}. */
-  hold(): number {
-    return this.#retention.hold();
+  /** Keeps all files of the current state from being deleted. Returns the epoch to pass to {@link unpinFiles}. */
+  pinFiles(): number {
+    return this.#retention.acquire();
   }
 
-  release(epoch: number): void {
+  unpinFiles(epoch: number): void {
     this.#retention.release(epoch);
     // Once the tree is closed, unused files are left for the next start to remove.
-    if (!this.#isClosed) this.#retention.sweep();
+    if (!this.#isClosed) this.#retention.deleteUnreferenced();
   }
 
   close(): void {
@@ -165,9 +166,9 @@ export class Tree {
     try {
       write();
     } catch (error) {
-      for (const { meta } of edit.added) this.#uncertainFiles.push(getTablePath(this.directory, meta.number));
+      for (const { meta } of edit.added) this.#failedEditPaths.push(getTablePath(this.directory, meta.number));
       if (edit.checkpoint !== undefined)
-        this.#uncertainFiles.push(getStatePath(this.directory, edit.checkpoint.number));
+        this.#failedEditPaths.push(getStatePath(this.directory, edit.checkpoint.number));
       throw error;
     }
   }
@@ -176,8 +177,8 @@ export class Tree {
   #reconcileFiles(previousState: TreeState): void {
     const newState = this.state;
     const livePaths = listLivePaths(this.directory, newState);
-    for (const path of this.#uncertainFiles) if (!livePaths.has(path)) removeQuietly(this.fs, path);
-    this.#uncertainFiles = [];
+    for (const path of this.#failedEditPaths) if (!livePaths.has(path)) removeQuietly(this.fs, path);
+    this.#failedEditPaths = [];
     const unusedFiles: UnusedFile[] = [];
     for (const { number } of iterateTableMetas(previousState)) {
       if (livePaths.has(getTablePath(this.directory, number))) continue;
@@ -190,7 +191,7 @@ export class Tree {
     }
     this.#retention.retire(unusedFiles);
     this.#registerFiles(newState);
-    this.#retention.sweep();
+    this.#retention.deleteUnreferenced();
   }
 
   #registerFiles(state: TreeState): void {
@@ -207,7 +208,7 @@ export class Tree {
 
   /** Returns and forgets the epoch in which a file became part of the tree. */
   #takeAddedEpoch(number: number): number {
-    const addedEpoch = defined(this.#addedEpochs.get(number), 'epoch of a file');
+    const addedEpoch = defined(this.#addedEpochs.get(number), 'the epoch in which the file was added');
     this.#addedEpochs.delete(number);
     return addedEpoch;
   }

@@ -1,7 +1,7 @@
 /**
  * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before and after the damage. The
- * records after the damage prove that it is not just a torn tail, and show how far the log went. A node may continue with the
- * records before the damage only if it knows how far its log went, and if its peers have the lost entries (Alagappan et al.,
+ * records after the damage prove that it is not just a torn tail, and show where the log ended. A node may continue with the
+ * records before the damage only if it knows where its log ended, and if its peers have the lost entries (Alagappan et al.,
  * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  */
 import { StorageError } from '../../lib/errors.ts';
@@ -41,7 +41,7 @@ export interface WalDamage {
 /**
  * Examines a log that recovery has rejected, and changes nothing.
  *
- * @returns undefined when no later record proves the damage, or when the last record may be damaged
+ * @returns undefined if the log cannot be salvaged, because no later record proves that the damaged bytes were durable, or because the last record may be damaged too
  * @throws CorruptionError when a whole segment is missing, StorageError when the log cannot be read
  */
 export function findDamage(fs: FileSystem, directory: string): WalDamage | undefined {
@@ -130,12 +130,13 @@ class DamageSearch {
       if (!header.isDamaged) return false;
       // A segment whose creation was not completed never had a record.
       if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
-      this.#recordGap({ segment: number, offset: 0 });
-    } else if (previous !== undefined && previous.bytes !== header.previousBytes) {
-      // The previous segment does not have the size that this header records. Damage can remove records from the end of a
-      // segment, but cannot add any. So if the segment is too long, and no damage was found so far, the log cannot be salvaged.
-      if (previous.bytes > header.previousBytes && this.truncationPoint === undefined) return false;
-      this.#recordGap({ segment: previous.number, offset: previous.bytes });
+      this.#markGap({ segment: number, offset: 0 });
+    } else if (previous !== undefined && previous.bytes !== header.previousSegmentBytes) {
+      // The size of the previous segment differs from the size stored in this header. A segment that is too short has lost
+      // records, which is a gap. Damage cannot add records, so a segment that is too long makes the log unsalvageable, unless the
+      // log is truncated at earlier damage anyway.
+      if (previous.bytes > header.previousSegmentBytes && this.truncationPoint === undefined) return false;
+      this.#markGap({ segment: previous.number, offset: previous.bytes });
     }
     return this.#addRecords(number, bytes, isLast);
   }
@@ -151,13 +152,13 @@ class DamageSearch {
       }
       const verdict = this.truncationPoint !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
       if (verdict === 'torn' || verdict?.isProven === false) return false;
-      this.#recordGap({ segment: number, offset: end });
+      this.#markGap({ segment: number, offset: end });
       start = findRecord(bytes, { segment: number, offset: end + 1, syncedOffsetMin: 0 }, this.#budget);
     }
     return this.#budget.bytesLeft >= 0;
   }
 
-  #recordGap(gapStart: TruncationPoint): void {
+  #markGap(gapStart: TruncationPoint): void {
     this.truncationPoint ??= gapStart;
     this.recordsAfter = [];
   }

@@ -3,9 +3,9 @@
  *
  *   offset  size  field
  *   0       4     length of the payload, u32; all integers are little-endian
- *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], then of all that follows
+ *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], followed by the record from byte 8 on
  *   8       1     type, 1..255
- *   9       2     shard, u16
+ *   9       2     shard, u16; always 0 in a node's log, because a cluster has only one shard
  *   11      4     synced offset: when the record was written, this segment was known to be durable up to this offset
  *   15      n     payload
  *
@@ -53,7 +53,7 @@ export class RecordEncoder {
   ): Uint8Array {
     assert(Number.isInteger(fields.type) && fields.type >= 1 && fields.type <= 255, 'Record type out of range');
     assert(Number.isInteger(fields.shard) && fields.shard >= 0 && fields.shard <= 0xffff, 'Shard out of range');
-    assert(fields.syncedOffset <= fields.offset, 'A record cannot be durable before it is written');
+    assert(fields.syncedOffset <= fields.offset, 'The synced offset must not exceed the offset of the record');
     let length = 0;
     for (const part of parts) length += part.length;
     assert(length <= RECORD_PAYLOAD_BYTES_MAX, 'Record payload over the limit');

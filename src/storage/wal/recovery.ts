@@ -6,7 +6,7 @@ import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { readFile, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
-import { type LogFault, type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from './segment.ts';
+import { type SegmentProblem, type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from './segment.ts';
 
 /** Describes a torn tail that recovery truncated. Its bytes had never become durable. */
 export interface WalTruncation {
@@ -23,7 +23,7 @@ export interface SegmentFile {
   readonly bytes: number;
 }
 
-export interface Recovery {
+export interface RecoveredLog {
   /** The segments on disk, oldest first, with consecutive numbers. The list is empty for a new log. */
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];
@@ -31,7 +31,7 @@ export interface Recovery {
 }
 
 /** Recovers the log in `directory`. The whole log is durable on return. */
-export function recoverLog(fs: FileSystem, directory: string): Recovery {
+export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
   // Directory entries that were created or removed just before a crash may not be durable yet.
   fs.syncDirectory(directory);
   const numbers = listSegmentNumbers(fs, directory);
@@ -43,8 +43,8 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
     const bytes = readFile(fs, path);
     const isLast = number === numbers.at(-1);
     const segment = readSegment(bytes, number, { previous: segments.at(-1), isLast });
-    const [fault] = segment.faults;
-    if (fault !== undefined) throw createFaultError(directory, fault);
+    const [problem] = segment.problems;
+    if (problem !== undefined) throw createProblemError(directory, problem);
     if (segment.isTorn) truncation = { segment: number, offset: segment.end, bytes: segment.bytes - segment.end };
     if (segment.end === 0) {
       fs.remove(path);
@@ -72,8 +72,10 @@ export function rewriteAndTruncate(
   withFile(fs, path, 'readWrite', (file) => {
     if (to > from) file.write(file.read(from, to - from), from);
     // A failed sync may also have lost an earlier truncation, and the removed bytes would then reappear after new records. So the
-    // truncation must be repeated. Truncating to the current size would do nothing, so the file first grows by one byte. The file
-    // is synced before it grows, because an invalid header counts as torn only if no byte follows it, and as damaged otherwise.
+    // truncation must be repeated. Truncating to the current size would do nothing, so the file first grows by one byte.
+    //
+    // The file is synced before it grows. Otherwise a power cut could leave a torn segment header followed by that byte, and
+    // recovery treats an invalid header as damage if any byte follows it.
     if (file.size() === to) {
       file.sync();
       file.truncate(to + 1);
@@ -108,8 +110,8 @@ function getSegmentPath(directory: string, number: number): string {
   return `${directory}/${formatSegmentName(number)}`;
 }
 
-/** Creates the error for a fault. A segment with a newer format is not reported as damage, because its contents are intact. */
-function createFaultError(directory: string, { segment, offset, reason, isNewerFormat }: LogFault): Error {
+/** Creates the error for a problem in a segment. A newer format is not reported as damage, because the segment is intact. */
+function createProblemError(directory: string, { segment, offset, reason, isNewerFormat }: SegmentProblem): Error {
   const prefix = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
   if (isNewerFormat) return new StorageError(`${prefix}: ${reason}`);
   return new DiskDamageError(`${prefix}: damaged at offset ${offset}: ${reason}`);

@@ -24,7 +24,7 @@ const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
  * A search for records computes checksums over at most this many bytes. Searching an ordinary torn tail takes far fewer bytes.
- * Only a payload made of fake records comes near this limit, and such a payload must not delay a start for hours.
+ * The limit keeps a payload that imitates many record headers from delaying a node's start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
@@ -51,14 +51,14 @@ export function parseSegmentNumber(name: string): number | undefined {
   return number > 0 && formatSegmentName(number) === name ? number : undefined;
 }
 
-/** Encodes the header of segment `number`. `previousBytes` is the final size of the previous segment. */
-export function encodeSegmentHeader(number: number, previousBytes: number): Uint8Array {
+/** Encodes the header of segment `number`. `previousSegmentBytes` is the final size of the previous segment. */
+export function encodeSegmentHeader(number: number, previousSegmentBytes: number): Uint8Array {
   const bytes = new Uint8Array(SEGMENT_HEADER_BYTES);
   const view = new DataView(bytes.buffer);
   bytes.set(MAGIC, 0);
   view.setUint32(8, SEGMENT_FORMAT, true);
   view.setUint32(12, number, true);
-  view.setUint32(16, previousBytes, true);
+  view.setUint32(16, previousSegmentBytes, true);
   view.setUint32(20, crc32(bytes, 0, 20), true);
   return bytes;
 }
@@ -76,9 +76,9 @@ export interface InvalidHeader {
 export function decodeSegmentHeader(
   bytes: Uint8Array,
   number: number,
-): { readonly previousBytes: number } | InvalidHeader {
+): { readonly previousSegmentBytes: number } | InvalidHeader {
   if (bytes.length < SEGMENT_HEADER_BYTES)
-    return { reason: `its header is cut at ${bytes.length} bytes`, isDamaged: true };
+    return { reason: `its header is truncated to ${bytes.length} bytes`, isDamaged: true };
   const view = new DataView(bytes.buffer, bytes.byteOffset, SEGMENT_HEADER_BYTES);
   const actual = crc32(bytes, 0, 20);
   const expected = view.getUint32(20, true);
@@ -95,7 +95,7 @@ export function decodeSegmentHeader(
   if (format < SEGMENT_FORMAT) return { reason: `its format is ${format}, which does not exist`, isDamaged: false };
   const storedNumber = view.getUint32(12, true);
   if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
-  return { previousBytes: view.getUint32(16, true) };
+  return { previousSegmentBytes: view.getUint32(16, true) };
 }
 
 /** The records of a segment up to its end or its first invalid record. */
@@ -125,8 +125,8 @@ export function scanSegment(bytes: Uint8Array, number: number, start: number = S
   return { records, end, durableOffset, invalidReason: undefined };
 }
 
-/** A problem in a log, with its position. */
-export interface LogFault {
+/** A reason why a segment cannot be read, and the position at which it was found. */
+export interface SegmentProblem {
   readonly segment: number;
   readonly offset: number;
   readonly reason: string;
@@ -150,7 +150,7 @@ export interface ReadSegmentResult {
   readonly bytes: number;
   /** Whether the bytes from `end` to `bytes` are a torn tail, which never became durable. */
   readonly isTorn: boolean;
-  readonly faults: readonly LogFault[];
+  readonly problems: readonly SegmentProblem[];
 }
 
 /**
@@ -167,31 +167,31 @@ export function readSegment(
   },
 ): ReadSegmentResult {
   const { previous, isLast } = context;
-  const faults: LogFault[] = [];
-  const addFault = (segment: number, offset: number, reason: string, isNewerFormat = false): void => {
-    faults.push({ segment, offset, reason, isNewerFormat });
+  const problems: SegmentProblem[] = [];
+  const addProblem = (segment: number, offset: number, reason: string, isNewerFormat = false): void => {
+    problems.push({ segment, offset, reason, isNewerFormat });
   };
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
-    // A header is durable before the first record is written, so only a segment without records can have a torn header. The
-    // previous segment is never removed before the new header is durable, so after a torn header the previous segment must still exist.
+    // A header is durable before the first record is written, so only a segment without records can have a torn header. In
+    // addition, the previous segment must still exist, because it is removed only after the new header is durable.
     const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.isDamaged && isHeaderOnly;
-    if (!isTorn) addFault(number, 0, header.reason, header.isNewerFormat);
-    return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, faults };
+    if (!isTorn) addProblem(number, 0, header.reason, header.isNewerFormat);
+    return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, problems };
   }
-  const { previousBytes } = header;
-  if (previous !== undefined && previous.bytes !== previousBytes) {
-    const reason = `its size is ${previous.bytes} bytes, expected ${previousBytes}`;
-    addFault(previous.number, Math.min(previous.bytes, previousBytes), reason);
+  const { previousSegmentBytes } = header;
+  if (previous !== undefined && previous.bytes !== previousSegmentBytes) {
+    const reason = `its size is ${previous.bytes} bytes, expected ${previousSegmentBytes}`;
+    addProblem(previous.number, Math.min(previous.bytes, previousSegmentBytes), reason);
   }
   const { records, end, durableOffset, invalidReason } = scanSegment(bytes, number);
   const contentEnd = findContentEnd(bytes, end);
-  if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, faults };
+  if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, problems };
   const verdict = isLast ? classifyTail(bytes, number, end) : { reason: 'more segments follow' };
-  if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, faults };
-  addFault(number, end, `${invalidReason}; ${verdict.reason}`);
-  return { records, end, durableOffset, bytes: bytes.length, isTorn: false, faults };
+  if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, problems };
+  addProblem(number, end, `${invalidReason}; ${verdict.reason}`);
+  return { records, end, durableOffset, bytes: bytes.length, isTorn: false, problems };
 }
 
 /**
@@ -199,7 +199,7 @@ export function readSegment(
  * or reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not). So a later valid
  * record proves damage only if its `syncedOffset` shows that the invalid bytes were already durable when it was written.
  *
- * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for a proof took too long.
+ * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for such a record reached `SEARCH_BYTES_MAX`.
  */
 export function classifyTail(
   bytes: Uint8Array,

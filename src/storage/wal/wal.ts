@@ -1,6 +1,6 @@
 /**
  * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type, a
- * shard and bytes. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
+ * shard number and a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
  *
  *   wal/000001.wal   header | record | record | …
  *   wal/000002.wal   header | record | … | zeros    ← appended to
@@ -54,7 +54,7 @@ export interface OpenWalResult {
  */
 export class Wal {
   /** The number of the current segment. */
-  segment: number;
+  currentSegment: number;
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #segmentBytesMax: number;
@@ -63,7 +63,7 @@ export class Wal {
   #finishedSegments: readonly SegmentFile[];
   #file: File;
   /** The offset at which the last record of the current segment ends. */
-  #size: number;
+  #endOffset: number;
   /** The offset of the current segment's last record. Before the first record it is 0, the offset of the header. */
   #lastRecordOffset: number;
   /** An upper bound for the size of the current segment's file, which is extended in advance. */
@@ -75,7 +75,7 @@ export class Wal {
   /**
    * Whether a failed {@link append} may have left part of its record, which must be truncated before anything else is written.
    */
-  #isTorn = false;
+  #hasPartialRecord = false;
   /**
    * Whether a failed {@link roll} may have left the next segment's file, which must be removed durably before the next append.
    */
@@ -114,9 +114,9 @@ export class Wal {
     this.#directory = options.directory;
     this.#segmentBytesMax = options.segmentBytesMax ?? SEGMENT_BYTES_MAX;
     this.#finishedSegments = finishedSegments;
-    this.segment = current.number;
+    this.currentSegment = current.number;
     this.#file = file;
-    this.#size = current.bytes;
+    this.#endOffset = current.bytes;
     this.#lastRecordOffset = current.lastRecordOffset;
     this.#fileBytes = current.bytes;
     this.#syncedOffset = current.bytes;
@@ -124,7 +124,7 @@ export class Wal {
 
   /** The number of the oldest segment on disk. */
   get firstSegment(): number {
-    return this.#finishedSegments[0]?.number ?? this.segment;
+    return this.#finishedSegments[0]?.number ?? this.currentSegment;
   }
 
   /** Whether the log has failed permanently, so that every later call throws. */
@@ -134,14 +134,14 @@ export class Wal {
 
   /** The total size of all segments, without the trailing zeros of the last one. */
   get bytes(): number {
-    let total = this.#size;
+    let total = this.#endOffset;
     for (const segment of this.#finishedSegments) total += segment.bytes;
     return total;
   }
 
   /** Whether the current segment has reached its size limit, or `bytesMax`, so that the caller should {@link roll}. */
   shouldRoll(bytesMax: number = Infinity): boolean {
-    return this.#size >= Math.min(this.#segmentBytesMax, bytesMax);
+    return this.#endOffset >= Math.min(this.#segmentBytesMax, bytesMax);
   }
 
   /**
@@ -151,13 +151,13 @@ export class Wal {
    */
   get isInPlace(): boolean {
     const readLastHeader = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
-    const path = `${this.#directory}/${formatSegmentName(this.segment)}`;
+    const path = `${this.#directory}/${formatSegmentName(this.currentSegment)}`;
     return equalBytes(withFile(this.#fs, path, 'read', readLastHeader), readLastHeader(this.#file));
   }
 
   /** Whether something was appended since the last sync. */
   get isDirty(): boolean {
-    return this.#syncedOffset < this.#size;
+    return this.#syncedOffset < this.#endOffset;
   }
 
   /**
@@ -165,31 +165,31 @@ export class Wal {
    * sync}.
    *
    * @param type 1..255
-   * @param shard 0..65535
+   * @param shard 0..65535. A node always passes 0, because a cluster has only one shard.
    */
   append(type: number, shard: number, parts: readonly Uint8Array[]): void {
     this.#runGuarded('append to', () => {
       this.#undoInterruptedWrite();
       const fields = {
-        segment: this.segment,
-        offset: this.#size,
+        segment: this.currentSegment,
+        offset: this.#endOffset,
         type,
         shard,
         syncedOffset: this.#syncedOffset,
       };
       const record = this.#encoder.encode(fields, parts);
-      assert(this.#size + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
-      this.#isTorn = true;
+      assert(this.#endOffset + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
+      this.#hasPartialRecord = true;
       runRetryable(
         () => {
-          this.#preallocate(this.#size + record.length);
-          this.#file.write(record, this.#size);
+          this.#preallocate(this.#endOffset + record.length);
+          this.#file.write(record, this.#endOffset);
         },
         () => this.#undoInterruptedWrite(),
       );
-      this.#isTorn = false;
-      this.#lastRecordOffset = this.#size;
-      this.#size += record.length;
+      this.#hasPartialRecord = false;
+      this.#lastRecordOffset = this.#endOffset;
+      this.#endOffset += record.length;
     });
   }
 
@@ -201,8 +201,8 @@ export class Wal {
   }
 
   /**
-   * Finishes the current segment and begins the next. On return all records are durable. The caller must begin the new segment
-   * with the state that it still needs after {@link removeBefore}.
+   * Finishes the current segment and begins the next. On return all records are durable. Since {@link removeBefore} deletes old
+   * segments, the caller must begin the new segment by appending again any state that it still needs from them.
    */
   roll(): void {
     this.#runGuarded('roll', () => {
@@ -210,15 +210,15 @@ export class Wal {
       this.#finishFile();
       this.#hasLeftoverSegment = true;
       const nextFile = runRetryable(
-        () => createSegment(this.#fs, this.#directory, this.segment + 1, this.#size),
+        () => createSegment(this.#fs, this.#directory, this.currentSegment + 1, this.#endOffset),
         () => this.#undoInterruptedWrite(),
       );
       this.#hasLeftoverSegment = false;
       this.#file.close();
-      this.#finishedSegments = [...this.#finishedSegments, { number: this.segment, bytes: this.#size }];
-      this.segment += 1;
+      this.#finishedSegments = [...this.#finishedSegments, { number: this.currentSegment, bytes: this.#endOffset }];
+      this.currentSegment += 1;
       this.#file = nextFile;
-      this.#size = SEGMENT_HEADER_BYTES;
+      this.#endOffset = SEGMENT_HEADER_BYTES;
       this.#lastRecordOffset = 0;
       this.#fileBytes = SEGMENT_HEADER_BYTES;
       this.#syncedOffset = SEGMENT_HEADER_BYTES;
@@ -231,7 +231,7 @@ export class Wal {
    * @param countMax limits the number of segments deleted in this call, because each deletion is slow
    */
   removeBefore(segment: number, countMax: number = Infinity): void {
-    assert(segment <= this.segment, 'The current segment cannot be removed');
+    assert(segment <= this.currentSegment, 'The current segment cannot be removed');
     let removedCount = 0;
     this.#runGuarded('remove segments of', () => {
       assert(!this.isDirty || this.firstSegment >= segment, 'The log must be synced before segments are removed');
@@ -256,7 +256,8 @@ export class Wal {
     try {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
-      // The preallocated end of the file may stay, because recovery truncates it at the next start.
+      // There were no resources to truncate the preallocated zeros. They are harmless, because recovery truncates them at the
+      // next start.
       if (!(error instanceof RetryableError)) throw error;
       this.#syncFile();
     } finally {
@@ -281,15 +282,15 @@ export class Wal {
    * Makes all records durable, and truncates the file after the last one, because the next segment's header records this size.
    */
   #finishFile(): void {
-    if (this.#fileBytes > this.#size) runRetryable(() => this.#file.truncate(this.#size));
-    this.#fileBytes = this.#size;
+    if (this.#fileBytes > this.#endOffset) runRetryable(() => this.#file.truncate(this.#endOffset));
+    this.#fileBytes = this.#endOffset;
     // The sync is needed even without new records, because the truncation of a torn record may not be durable yet.
     this.#syncFile();
   }
 
   #syncFile(): void {
     this.#file.sync();
-    this.#syncedOffset = this.#size;
+    this.#syncedOffset = this.#endOffset;
   }
 
   /**
@@ -297,12 +298,12 @@ export class Wal {
    * retried.
    */
   #undoInterruptedWrite(): void {
-    if (this.#isTorn) {
-      runRetryable(() => this.#file.truncate(this.#size));
-      this.#fileBytes = this.#size;
+    if (this.#hasPartialRecord) {
+      runRetryable(() => this.#file.truncate(this.#endOffset));
+      this.#fileBytes = this.#endOffset;
     }
-    this.#isTorn = false;
-    if (this.#hasLeftoverSegment) this.#removeSegment(this.segment + 1);
+    this.#hasPartialRecord = false;
+    if (this.#hasLeftoverSegment) this.#removeSegment(this.currentSegment + 1);
     this.#hasLeftoverSegment = false;
   }
 
@@ -331,7 +332,7 @@ export class Wal {
     try {
       call();
     } catch (error) {
-      if (!(error instanceof RetryableError)) this.#failure = defined(error, 'error');
+      if (!(error instanceof RetryableError)) this.#failure = defined(error, 'the thrown error');
       throw error;
     }
   }

@@ -114,7 +114,7 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
       path: DIRECTORY,
       cluster: undefined,
       nodeId: 1,
-      createIncarnation: () => 'never used',
+      createDirectoryId: () => 'never used',
     });
     expect(directory.isNew).toBe(false);
     for (let boot = 1; boot <= 2; boot++) {
@@ -151,7 +151,7 @@ test('old log entries are replayed without the limit on visited keys, although t
     path: DIRECTORY,
     cluster: undefined,
     nodeId: 1,
-    createIncarnation: () => 'never used',
+    createDirectoryId: () => 'never used',
   });
   const solo = new SoloNode({ fs, voters: [1], incarnation });
   solo.runTurns(10_000);
@@ -185,7 +185,7 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
     path: DIRECTORY,
     cluster: 'frozen',
     nodeId: 1,
-    createIncarnation: () => 'never used',
+    createDirectoryId: () => 'never used',
   });
   const solo = new SoloNode({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();

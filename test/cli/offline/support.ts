@@ -34,7 +34,7 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
     cluster: 'test',
     nodeId: 1,
     engine: kind,
-    createIncarnation: () => 'first-life',
+    createDirectoryId: () => 'first-life',
   });
   new PeerStore(fs, path, [1, 2, 3]).record(2, {
     since: 0,

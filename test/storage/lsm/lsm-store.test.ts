@@ -38,10 +38,10 @@ describe('LsmStore', () => {
     const { store, model } = createFilledStore(TINY_OPTIONS, { rounds: 20, keys: 1000 });
     const tableCounts = countTablesPerLevel(store);
     expect(tableCounts.filter((count) => count > 0).length).toBeGreaterThan(2);
-    expect(tableCounts[0]).toBeLessThan(TINY_OPTIONS.level0Tables);
+    expect(tableCounts[0]).toBeLessThan(TINY_OPTIONS.level0CompactionTrigger);
     const { levels: levelStats, compactionsDone, flushesDone, compacting } = getLsmStats(store);
     expect(levelStats[1]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes);
-    expect(levelStats[2]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes * TINY_OPTIONS.levelFactor);
+    expect(levelStats[2]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes * TINY_OPTIONS.levelSizeMultiplier);
     expect(compactionsDone).toBeGreaterThan(10);
     expect([flushesDone, compacting]).toEqual([20, undefined]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
@@ -93,20 +93,20 @@ describe('LsmStore', () => {
     ],
   ])('files that the manifest no longer names are kept until %s', (_, action) => {
     const fs = newDisk();
-    const store = openStore(fs, { ...TINY_OPTIONS, level0Tables: 100, level0TablesMax: 200 });
+    const store = openStore(fs, { ...TINY_OPTIONS, level0CompactionTrigger: 100, level0TablesMax: 200 });
     const writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 3; index++) {
       writeRandomVersions(writer, new Random(index), { count: 20 });
       saveCheckpoint(store, { index, term: 1 });
     }
     store.close();
-    const { number, baseBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
+    const { number, firstRecordBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
     const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
     // Truncating the manifest to its first record leaves a valid manifest that describes an empty tree, so all files become
     // orphans.
-    fs.overwriteFile(path, fs.peekFile(path).slice(0, baseBytes));
+    fs.overwriteFile(path, fs.peekFile(path).slice(0, firstRecordBytes));
     openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
     action(fs);
@@ -203,7 +203,7 @@ describe('history', () => {
   test('is dropped in the background once it is below the compacted revision, along with deleted keys', () => {
     const { store, writer, model, countVersions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
-    for (let i = 0; i < TINY_OPTIONS.level0Tables; i++) {
+    for (let i = 0; i < TINY_OPTIONS.level0CompactionTrigger; i++) {
       writer.nextRevision();
       writer.put(`zz${i}`, encodeUtf8('x'));
       saveCheckpoint(store, { index: 100 + i, term: 1 });
@@ -327,7 +327,10 @@ describe('back-pressure', () => {
 
 describe('compaction', () => {
   test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
-    const { fs, store, model, writer, index } = createFilledStore({ ...TINY_OPTIONS, level0Tables: 5 }, { rounds: 4 });
+    const { fs, store, model, writer, index } = createFilledStore(
+      { ...TINY_OPTIONS, level0CompactionTrigger: 5 },
+      { rounds: 4 },
+    );
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     saveCheckpoint(store, { index: index + 1, term: 1 });
     const filesBefore = fs.list(DIRECTORY);
@@ -354,7 +357,7 @@ describe('compaction', () => {
 
   test('names a damaged table in its error, and keeps the file', () => {
     const { fs, store, index, writer } = createFilledStore(
-      { ...TINY_OPTIONS, level0Tables: 3, cacheBytesMax: 0 },
+      { ...TINY_OPTIONS, level0CompactionTrigger: 3, cacheBytesMax: 0 },
       { rounds: 2 },
     );
     const damagedName = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
@@ -364,7 +367,7 @@ describe('compaction', () => {
     saveCheckpoint(store, { index: index + 1, term: 1 });
     store.close();
     fs.overwriteFile(`${DIRECTORY}/${damagedName}`, bytes);
-    const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0Tables: 3 });
+    const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0CompactionTrigger: 3 });
     const filesBefore = fs.list(DIRECTORY);
     const expectedMessage = new RegExp(
       `Cannot compact table ${Number(damagedName.slice(0, 6))}: .*"${DIRECTORY}/${damagedName}" at offset 0`,

@@ -34,26 +34,26 @@ export const TINY_OPTIONS: LsmOptions = {
   tableBytesMax: 600,
   blockBytes: 128,
   cacheBytesMax: 4096,
-  level0Tables: 2,
+  level0CompactionTrigger: 2,
   level0TablesMax: 6,
   level1Bytes: 1500,
-  levelFactor: 3,
+  levelSizeMultiplier: 3,
   openTablesMax: 3,
 };
 
 /** Generates sizes that range from extreme to realistic. */
 export function randomOptions(random: Random): LsmOptions {
-  const level0Tables = random.int(1, 4);
+  const level0CompactionTrigger = random.int(1, 4);
   return {
     memtableBytesMax: random.int(400, 40_000),
     tableBytesMax: random.int(1, 6000),
     blockBytes: random.int(64, 4096),
     bloomBitsPerKey: random.int(1, 12),
     cacheBytesMax: random.chance(0.3) ? 0 : random.int(0, 100_000),
-    level0Tables,
-    level0TablesMax: level0Tables + random.int(1, 5),
+    level0CompactionTrigger,
+    level0TablesMax: level0CompactionTrigger + random.int(1, 5),
     level1Bytes: random.int(1, 10_000),
-    levelFactor: random.int(2, 10),
+    levelSizeMultiplier: random.int(2, 10),
     openTablesMax: random.int(1, 10),
   };
 }

@@ -19,10 +19,10 @@ import { createTableMeta } from './lsm-support.ts';
 
 const OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,
-  level0Tables: 2,
+  level0CompactionTrigger: 2,
   level0TablesMax: 5,
   level1Bytes: 300,
-  levelFactor: 10,
+  levelSizeMultiplier: 10,
 };
 
 /** The size of a full table, in bytes. */
@@ -62,9 +62,9 @@ function parseLevels(text: string): Levels {
 
 function formatPlan(plan: CompactionPlan | undefined): string {
   if (plan === undefined) return 'nothing';
-  const { reason, fromLevel, toLevel, inputs, isDeepest, isMove } = plan;
+  const { reason, fromLevel, toLevel, inputs, isDeepest, isTrivialMove } = plan;
   const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.number}`).join(' ');
-  const flags = `${isDeepest ? ' deepest' : ''}${isMove ? ' move' : ''}`;
+  const flags = `${isDeepest ? ' deepest' : ''}${isTrivialMove ? ' move' : ''}`;
   return `${reason}: ${numbers} → L${toLevel}${flags}${fromLevel > toLevel ? ' upwards!' : ''}`;
 }
 
@@ -279,7 +279,7 @@ function simulateCompaction(
   horizon: number,
   allocateFileNumber: () => number,
 ): readonly LevelTable[] {
-  if (plan.isMove) return plan.inputs.map((table) => ({ ...table, level: plan.toLevel }));
+  if (plan.isTrivialMove) return plan.inputs.map((table) => ({ ...table, level: plan.toLevel }));
   if (random.chance(0.1)) return [];
   const keys = computeKeyRange(plan.inputs);
   const metas = plan.inputs.map(({ meta }) => meta);

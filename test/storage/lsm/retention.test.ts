@@ -11,26 +11,26 @@ describe('FileRetention', () => {
   test('keeps a file for readers that began while it was part of the tree', () => {
     const retention = new FileRetention();
     const removedFiles: string[] = [];
-    const readerEpoch = retention.hold();
+    const readerEpoch = retention.acquire();
     retention.retire([createFile('old', 0, removedFiles)]);
-    retention.sweep();
+    retention.deleteUnreferenced();
     expect(removedFiles).toEqual([]);
     retention.release(readerEpoch);
-    retention.sweep();
+    retention.deleteUnreferenced();
     expect(removedFiles).toEqual(['old']);
   });
 
   test('does not keep a file for a reader that began before the file was added', () => {
     const retention = new FileRetention();
     const removedFiles: string[] = [];
-    const readerEpoch = retention.hold();
+    const readerEpoch = retention.acquire();
     retention.retire([createFile('old', 0, removedFiles)]);
     const addedEpoch = retention.epoch;
     retention.retire([createFile('between', addedEpoch, removedFiles)]);
-    retention.sweep();
+    retention.deleteUnreferenced();
     expect(removedFiles).toEqual(['between']);
     retention.release(readerEpoch);
-    retention.sweep();
+    retention.deleteUnreferenced();
     expect(removedFiles).toEqual(['between', 'old']);
   });
 
@@ -42,7 +42,7 @@ describe('FileRetention', () => {
     filesOnDisk.add('0');
     const readers: { readonly epoch: number; readonly files: readonly string[] }[] = [];
     for (let step = 1; step <= 2000; step++) {
-      if (random.chance(0.3)) readers.push({ epoch: retention.hold(), files: [...tree.keys()] });
+      if (random.chance(0.3)) readers.push({ epoch: retention.acquire(), files: [...tree.keys()] });
       else if (readers.length > 0 && random.chance(0.4)) {
         const [endedReader] = readers.splice(random.int(0, readers.length - 1), 1);
         if (endedReader !== undefined) retention.release(endedReader.epoch);
@@ -58,7 +58,7 @@ describe('FileRetention', () => {
         tree.set(String(step), retention.epoch);
         filesOnDisk.add(String(step));
       }
-      retention.sweep();
+      retention.deleteUnreferenced();
       const neededFiles = new Set([...tree.keys(), ...readers.flatMap(({ files }) => files)]);
       expect([...filesOnDisk].toSorted()).toEqual([...neededFiles].toSorted());
     }

@@ -40,8 +40,8 @@ function writeTestTables(count: number): {
 
 function createCache(fs: CrashFileSystem, openTablesMax: number, blockCache = new BlockCache(0)): TableCache {
   fs.overwriteFile('reserve', new Uint8Array(0));
-  const openReserveFile = (): File => fs.open('reserve', 'read');
-  return new TableCache({ fs, directory: 'tables', blockCache, openTablesMax, openReserveFile });
+  const openPlaceholderFile = (): File => fs.open('reserve', 'read');
+  return new TableCache({ fs, directory: 'tables', blockCache, openTablesMax, openPlaceholderFile });
 }
 
 describe('a Bloom filter', () => {

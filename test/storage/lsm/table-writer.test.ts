@@ -88,7 +88,7 @@ describe('a table writer', () => {
   test('estimates the size of the table', () => {
     const table = createWriter(createTableDisk());
     for (let i = 0; i < 2000; i++) table.add(put(`key${String(i).padStart(6, '0')}`, 1 + i));
-    const estimate = table.bytes;
+    const estimate = table.estimatedBytes;
     const { bytes } = table.finish();
     expect(Math.abs(bytes - estimate)).toBeLessThan(bytes / 50);
   });

@@ -252,11 +252,11 @@ class WalStressTest {
     } else if (this.#wal.shouldRoll() || random.chance(0.05)) {
       this.#wal.roll();
       this.#durableCount = this.#expectedTexts.length;
-      this.#segmentStarts.set(this.#wal.segment, this.#durableCount);
+      this.#segmentStarts.set(this.#wal.currentSegment, this.#durableCount);
     } else if (random.chance(0.1)) {
       this.#wal.sync();
       this.#durableCount = this.#expectedTexts.length;
-      const firstKeptSegment = random.int(this.#wal.firstSegment, this.#wal.segment);
+      const firstKeptSegment = random.int(this.#wal.firstSegment, this.#wal.currentSegment);
       this.#removableCount = Math.max(this.#removableCount, this.#segmentStarts.get(firstKeptSegment) ?? 0);
       this.#wal.removeBefore(firstKeptSegment);
     } else {
@@ -338,7 +338,7 @@ class WalStressTest {
     this.#durableCount = recovered.length;
     this.#removableCount = 0;
     this.#segmentStarts = new Map();
-    for (let n = wal.firstSegment; n <= wal.segment; n++) {
+    for (let n = wal.firstSegment; n <= wal.currentSegment; n++) {
       this.#segmentStarts.set(n, records.filter((record) => record.segment < n).length);
     }
     return wal;

@@ -40,7 +40,7 @@ describe('Wal', () => {
   test('Wal.open() creates a log that is durable at once', () => {
     const fs = newDisk();
     const { wal, records, truncation } = openWal(fs);
-    expect([records, truncation, wal.segment, wal.firstSegment, wal.bytes]).toEqual([
+    expect([records, truncation, wal.currentSegment, wal.firstSegment, wal.bytes]).toEqual([
       [],
       undefined,
       1,
@@ -112,7 +112,7 @@ describe('Wal', () => {
     appendText(wal, 'y');
     expect(wal.shouldRoll()).toBe(true);
     wal.roll();
-    expect([wal.segment, wal.firstSegment, wal.shouldRoll()]).toEqual([2, 1, false]);
+    expect([wal.currentSegment, wal.firstSegment, wal.shouldRoll()]).toEqual([2, 1, false]);
     appendText(wal, 'z');
     wal.roll();
     appendText(wal, 'restated');
@@ -242,7 +242,7 @@ describe('Wal.open() and torn tails', () => {
         const disk = createThreeSegments();
         disk.overwriteFile('wal/000004.wal', tail);
         const { wal, truncation } = openWal(disk);
-        expect(wal.segment).toBe(3);
+        expect(wal.currentSegment).toBe(3);
         expect(truncation).toEqual({ segment: 4, offset: 0, bytes: tail.length });
         appendText(wal, 'c3');
         wal.roll();
@@ -472,7 +472,7 @@ describe('Wal and a failing disk', () => {
       fs.intercept = (call) => (call.kind === kind ? { kind: 'error', errno: 'ENOSPC' } : undefined);
       expect(() => wal.roll(), kind).toThrow(/ENOSPC/);
       fs.intercept = undefined;
-      expect([wal.segment, wal.hasFailed, fs.list('wal')]).toEqual([1, false, ['000001.wal']]);
+      expect([wal.currentSegment, wal.hasFailed, fs.list('wal')]).toEqual([1, false, ['000001.wal']]);
       appendText(wal, 'b');
       wal.roll();
       appendText(wal, 'c');
