@@ -1,4 +1,7 @@
-/** Observes the built `oxide-kv demo` from outside (support/thread-probe.cjs), and checks that it matches ARCHITECTURE.md. */
+/**
+ * Checks that the built `oxide-kv demo` uses threads as ARCHITECTURE.md describes. A script that is preloaded into every thread
+ * (support/thread-probe.cjs) records the observations.
+ */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,21 +15,20 @@ import { until } from './cluster/support.ts';
 interface Observation {
   readonly thread: number;
   readonly kind: 'sent' | 'received' | 'opened' | 'stepped' | 'ended' | 'exiting';
+  /** The frame in hex for `sent` and `received`, the path for `opened`, and the thread id for `ended`. */
   readonly value: string;
 }
 
 const PROBE = fileURLToPath(new URL('support/thread-probe.cjs', import.meta.url));
 const MAIN_THREAD = 0;
 const NODES = [1, 2, 3];
-const VALUE = 'written-before-the-crash';
+const WRITTEN_VALUE = 'written-before-the-crash';
 
 let directory: string;
 let demo: CliProcess;
-/**
- * The thread ids of nodes 1, 2 and 3. `firstThreads` are from before the crashes, and `secondThreads` from after the restarts.
- */
-let firstThreads: readonly number[];
-let secondThreads: readonly number[];
+/** The thread ids of nodes 1, 2 and 3, before the crashes and after the restarts. */
+let threadsBeforeCrash: readonly number[];
+let threadsAfterRestart: readonly number[];
 let threadsEndedByFirstCrash: readonly number[];
 let responseAfterRestart: string;
 
@@ -47,7 +49,7 @@ function findThreads(node: number): readonly number[] {
 
 const listEndedThreads = (): readonly number[] => readObservations('ended').map(({ value }) => Number(value));
 const decode = ({ value }: Observation): unknown => unpack(Buffer.from(value, 'hex'));
-const carriesValue = ({ value }: Observation): boolean => Buffer.from(value, 'hex').includes(VALUE);
+const containsWrittenValue = ({ value }: Observation): boolean => Buffer.from(value, 'hex').includes(WRITTEN_VALUE);
 
 /** Types a command, and returns the line that reports its result. */
 async function typeCommand(command: string, outputPattern: string = command): Promise<string> {
@@ -56,15 +58,15 @@ async function typeCommand(command: string, outputPattern: string = command): Pr
 }
 
 /**
- * Waits until each node has run a Raft step, and returns the threads of the nodes. `bootIndex` is 0 for the first start, and 1
- * after the restart.
+ * Waits until each node has called `Raft.step()` on the thread that it got after `restartCount` restarts. Returns the ids of
+ * those threads.
  */
-async function waitForSteps(bootIndex: number): Promise<readonly number[]> {
+async function waitForRaftSteps(restartCount: number): Promise<readonly number[]> {
   await until('a thread of each node runs Raft', () => {
     const steppingThreads = listThreads(readObservations('stepped'));
-    return NODES.every((node) => steppingThreads.includes(findThreads(node)[bootIndex] ?? NaN));
+    return NODES.every((node) => steppingThreads.includes(findThreads(node)[restartCount] ?? NaN));
   });
-  return NODES.map((node) => at(findThreads(node), bootIndex));
+  return NODES.map((node) => at(findThreads(node), restartCount));
 }
 
 beforeAll(async () => {
@@ -74,8 +76,8 @@ beforeAll(async () => {
     env: { NODE_OPTIONS: `--require ${JSON.stringify(PROBE)}`, THREAD_PROBE_FILE: join(directory, 'probe') },
   });
   await demo.waitForOutput(/is ready/);
-  firstThreads = await waitForSteps(0);
-  expect(await typeCommand(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
+  threadsBeforeCrash = await waitForRaftSteps(0);
+  expect(await typeCommand(`set color ${WRITTEN_VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
 
   await typeCommand('crash n1');
   await until('the crash ends a thread', () => listEndedThreads().length > 0);
@@ -83,9 +85,11 @@ beforeAll(async () => {
   // With all nodes down, the value exists only in their directories.
   await typeCommand('crash n2');
   await typeCommand('crash n3');
-  await until('all threads have ended', () => firstThreads.every((thread) => listEndedThreads().includes(thread)));
+  await until('all threads have ended', () =>
+    threadsBeforeCrash.every((thread) => listEndedThreads().includes(thread)),
+  );
   for (const node of NODES) await typeCommand(`restart n${node}`);
-  secondThreads = await waitForSteps(1);
+  threadsAfterRestart = await waitForRaftSteps(1);
   responseAfterRestart = await typeCommand('get color', '(?:get|read) color');
 
   demo.child.stdin.end();
@@ -98,37 +102,39 @@ afterAll(async () => {
 });
 
 test('each node has a thread and a directory of its own', () => {
-  expect(new Set(firstThreads).size).toBe(NODES.length);
-  expect(NODES.map(findThreads)).toEqual(NODES.map((_, i) => [firstThreads[i], secondThreads[i]]));
+  expect(new Set(threadsBeforeCrash).size).toBe(NODES.length);
+  expect(NODES.map(findThreads)).toEqual(NODES.map((_, i) => [threadsBeforeCrash[i], threadsAfterRestart[i]]));
 });
 
 test('Raft steps run on the threads of the nodes, and never on the main thread', () => {
   expect(listThreads(readObservations('exiting'))).toContain(MAIN_THREAD);
-  expect(new Set(listThreads(readObservations('stepped')))).toEqual(new Set([...firstThreads, ...secondThreads]));
+  expect(new Set(listThreads(readObservations('stepped')))).toEqual(
+    new Set([...threadsBeforeCrash, ...threadsAfterRestart]),
+  );
 });
 
-test('peer messages cross MessagePorts from thread to thread, as MessagePack', () => {
+test('nodes send each other MessagePack frames through MessagePorts', () => {
   const sentFrames = readObservations('sent').filter(({ thread }) => thread !== MAIN_THREAD);
   const sentByNodes = new Set(sentFrames.map(({ value }) => value));
   const peerFrames = readObservations('received').filter(
     ({ thread, value }) => thread !== MAIN_THREAD && sentByNodes.has(value),
   );
-  expect(listThreads(peerFrames)).toEqual(expect.arrayContaining([...firstThreads]));
+  expect(listThreads(peerFrames)).toEqual(expect.arrayContaining([...threadsBeforeCrash]));
   for (const frame of peerFrames) expect(decode(frame)).toBeInstanceOf(Array);
-  // An envelope of kind 1 (Raft) with a message of kind 3 (`append`) has carried the write to a follower.
+  // A follower must have received the write in an envelope of kind 1 (Raft) that holds a message of kind 3 (`append`).
   const anyNumber = expect.any(Number);
   const append = [
     1,
     [3, anyNumber, anyNumber, anyNumber, [anyNumber, anyNumber], expect.any(Uint8Array), anyNumber, anyNumber],
   ];
-  expect(peerFrames.filter(carriesValue).flatMap(decode)).toContainEqual(append);
+  expect(peerFrames.filter(containsWrittenValue).flatMap(decode)).toContainEqual(append);
 });
 
 test('a crash ends the thread of that node and no other thread', () => {
-  expect(threadsEndedByFirstCrash).toEqual([firstThreads[0]]);
+  expect(threadsEndedByFirstCrash).toEqual([threadsBeforeCrash[0]]);
 });
 
 test('a restart recovers from the directory, on a new thread', () => {
-  expect(new Set([...firstThreads, ...secondThreads]).size).toBe(2 * NODES.length);
-  expect(responseAfterRestart).toContain(VALUE);
+  expect(new Set([...threadsBeforeCrash, ...threadsAfterRestart]).size).toBe(2 * NODES.length);
+  expect(responseAfterRestart).toContain(WRITTEN_VALUE);
 });

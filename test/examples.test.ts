@@ -104,8 +104,8 @@ test.each(Object.entries(REQUIRED_EXAMPLES))('the main declarations of %s have a
 });
 
 test('every example compiles', { timeout: 120_000 }, () => {
-  // One wrong example is added. Its error proves that the compiler has run and knows the types of the package.
-  const wrongExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
-  const errors = compile([...examples, wrongExample]).split(/\n(?=\S)/);
+  // An example with a type error is added on purpose. Its error proves that the compiler ran and found the package's types.
+  const invalidExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
+  const errors = compile([...examples, invalidExample]).split(/\n(?=\S)/);
   expect(errors).toEqual([expect.stringMatching(/^wrong\.set\..*TS2345/)]);
 });

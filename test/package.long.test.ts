@@ -1,4 +1,4 @@
-/** Tests the types of the package, and those of its dependencies, with a compiler from 2024. */
+/** Checks that the type declarations of the package and its dependencies compile with an older TypeScript version. */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

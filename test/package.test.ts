@@ -1,6 +1,4 @@
-/**
- * Tests the contents and dependencies of the published package, and that it installs, imports, type-checks and runs elsewhere.
- */
+/** Tests the contents and dependencies of the published package, and that another project can import, type-check and run it. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -108,10 +106,12 @@ describe('package.json', () => {
   });
 
   test('has only one production dependency with an install script, and that dependency is optional', () => {
-    const scripts = lockedPackages.filter(([, entry]) => entry.dev !== true && entry.hasInstallScript === true);
+    const packagesWithInstallScript = lockedPackages.filter(
+      ([, entry]) => entry.dev !== true && entry.hasInstallScript === true,
+    );
     // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
-    expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
-    expect(scripts.filter(([, entry]) => entry.optional !== true)).toEqual([]);
+    expect(packagesWithInstallScript.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
+    expect(packagesWithInstallScript.filter(([, entry]) => entry.optional !== true)).toEqual([]);
   });
 
   test('package-lock.json names the optional packages of every platform, so that npm ci works on each', () => {
@@ -128,13 +128,13 @@ describe('package.json', () => {
 describe('the published package', () => {
   test('does not use import.meta.resolve, which test runners lack', () => {
     const folder = join(ROOT, 'dist');
-    const programs = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    const jsFiles = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
       /^(?:src|threads)\b.*\.js$/.test(name),
     );
-    expect(programs.length).toBeGreaterThan(100);
+    expect(jsFiles.length).toBeGreaterThan(100);
     const usesResolve = (name: string): boolean =>
       /import\.meta\.resolve\(/.test(readFileSync(join(folder, name), 'utf8'));
-    expect(programs.filter(usesResolve)).toEqual([]);
+    expect(jsFiles.filter(usesResolve)).toEqual([]);
   });
 
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
@@ -161,7 +161,7 @@ describe('the published package', () => {
 
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  test('contains dist/ and the documentation, and no tests, sources or maps', () => {
+  test('contains dist/ and the documentation, and no tests, sources or source maps', () => {
     expect(packedFiles.filter((name) => !ALLOWED_FILE.test(name))).toEqual([]);
     for (const name of [
       'dist/bin/oxide-kv.js',
@@ -190,7 +190,7 @@ describe('the published package', () => {
     expect(licences.filter((text) => !/copyright/i.test(text))).toEqual([]);
   });
 
-  test("has a dashboard with the production build of React, and without a second copy of the store's classes", () => {
+  test('has a dashboard bundle that uses the production build of React and does not duplicate OxideError', () => {
     const path = join(packageDirectory, 'dist/src/demo/tui/dashboard.js');
     expect(readFileSync(path, 'utf8')).not.toMatch(/\.development\.js|OxideError (?:= class|extends)/);
     const program = `console.log(typeof (await import(${JSON.stringify(pathToFileURL(path))})).runDashboard)`;
@@ -225,22 +225,25 @@ describe('the published package', () => {
     expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)('runs through a symbolic link named etcd, until %s', async (signal) => {
-    const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-    symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
-    const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
-      cwd: folder,
-    });
-    onTestFinished(() => void child.kill('SIGKILL'));
-    let log = '';
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
-    await expect.poll(() => log).toContain('ready to serve client requests');
-    const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
-    expect(await health.json()).toMatchObject({ health: 'true' });
-    child.kill(signal);
-    expect(await once(child, 'exit')).toEqual([0, null]);
-    expect(readdirSync(folder)).not.toContain('data');
-  });
+  test.each(['SIGTERM', 'SIGINT'] as const)(
+    'runs through a symbolic link named etcd, and exits on %s',
+    async (signal) => {
+      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+        cwd: folder,
+      });
+      onTestFinished(() => void child.kill('SIGKILL'));
+      let log = '';
+      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+      await expect.poll(() => log).toContain('ready to serve client requests');
+      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+      expect(await health.json()).toMatchObject({ health: 'true' });
+      child.kill(signal);
+      expect(await once(child, 'exit')).toEqual([0, null]);
+      expect(readdirSync(folder)).not.toContain('data');
+    },
+  );
 
   test('starts a cluster that stores data, without a native add-on', () => {
     const program = `
@@ -284,7 +287,7 @@ describe('the published package', () => {
     ['es', 'mjs'],
     ['cjs', 'cjs'],
   ] as const)(
-    'starts a cluster from a bundle in the %s format, but only where the package is installed',
+    'starts a cluster from a bundle in the %s format, and asks to install the package if it is missing',
     async (format, extension) => {
       const input = join(folder, 'server.mjs');
       const program = `
@@ -325,7 +328,7 @@ describe('the published package', () => {
     expect(output.flatMap((chunk) => (chunk.type === 'chunk' ? chunk.imports : []))).not.toContain(
       'node:worker_threads',
     );
-    // The code for a real etcd is loaded only on demand.
+    // The code that connects to a real etcd is in a separate chunk, which is loaded on demand.
     const hasEtcdCode = output.map(
       (chunk) => chunk.type === 'chunk' && chunk.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
@@ -334,7 +337,7 @@ describe('the published package', () => {
   });
 
   test.each(['node16', 'nodenext', 'preserve'])(
-    'has types that a strict project compiles, and that reject wrong usage: module %s',
+    'has types that compile in strict mode and reject wrong usage, with --module %s',
     (module) => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;

@@ -1,7 +1,7 @@
 /**
  * The pitfalls P01 to P85 are bugs that real Raft systems had. Each pitfall is either cited by its number in the comments of a
- * golden script, or listed in `WITHOUT_SCRIPT` with a reason. The most instructive pitfalls are also reintroduced on purpose as
- * mutants, and their scripts must catch those mutants.
+ * golden test script, or listed in `WITHOUT_SCRIPT` with a reason. The most instructive pitfalls also have a mutant, which is a
+ * variant of the code that has the bug. The script for such a pitfall must fail when it runs with the mutant.
  */
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -83,8 +83,8 @@ const MUTANT_CASES: readonly MutantCase[] = [
   createCase('P83', 'node/sessions/retry-at-the-next-leader', 'applies-retries-twice', 'expectation'),
 ];
 
-/** The pitfalls that are instructive enough to need an entry in `MUTANT_CASES`. */
-const INSTRUCTIVE_PITFALLS: readonly string[] =
+/** The most instructive pitfalls. Each needs an entry in `MUTANT_CASES`. */
+const PITFALLS_REQUIRING_MUTANT: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
 function createCase(pitfall: string, script: string, mutant: string, detectedBy: Detection): MutantCase {
@@ -94,8 +94,8 @@ function createCase(pitfall: string, script: string, mutant: string, detectedBy:
 /** Maps the number of each pitfall to the scripts whose comments cite it. */
 function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
   const scriptsByPitfall = new Map<string, Set<string>>();
-  for (const language of ['raft', 'node']) {
-    const root = fileURLToPath(new URL(`${language}/scripts`, import.meta.url));
+  for (const suite of ['raft', 'node']) {
+    const root = fileURLToPath(new URL(`${suite}/scripts`, import.meta.url));
     for (const name of readdirSync(root, { recursive: true, encoding: 'utf8' })) {
       const path = join(root, name);
       if (!statSync(path).isFile()) continue;
@@ -104,7 +104,7 @@ function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
         .filter((line) => line.startsWith('#'));
       for (const [number] of comments.join('\n').matchAll(/\bP\d\d\b/g)) {
         const citingScripts = scriptsByPitfall.get(number) ?? new Set();
-        scriptsByPitfall.set(number, citingScripts.add(`${language}/${name}`));
+        scriptsByPitfall.set(number, citingScripts.add(`${suite}/${name}`));
       }
     }
   }
@@ -125,7 +125,7 @@ describe('pitfalls', () => {
 
   it('every instructive pitfall has a mutant, and a script that cites the pitfall', () => {
     const coveredPitfalls = new Set(MUTANT_CASES.map(({ pitfall }) => pitfall));
-    expect(INSTRUCTIVE_PITFALLS.filter((pitfall) => !coveredPitfalls.has(pitfall))).toEqual([]);
+    expect(PITFALLS_REQUIRING_MUTANT.filter((pitfall) => !coveredPitfalls.has(pitfall))).toEqual([]);
     for (const { pitfall, script } of MUTANT_CASES) expect([...(citingScripts.get(pitfall) ?? [])]).toContain(script);
   });
 

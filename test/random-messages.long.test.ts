@@ -1,4 +1,7 @@
-/** Does the same as random.long.test.ts for untrusted messages. It is a separate file so that both run in parallel. */
+/**
+ * Reruns the tests that decode random or corrupted messages, with more iterations than in `npm test`. They are not listed in
+ * random.long.test.ts, so that the two files can run in parallel.
+ */
 import { useMoreIterations } from './support/iterations.ts';
 
 const FILES = [

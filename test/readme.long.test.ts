@@ -1,4 +1,7 @@
-/** Runs the slow examples of the documentation: test runners, a search for a race, and programs that must be installed first. */
+/**
+ * Runs the slow examples of the documentation: those that start a test runner, search for a race condition, or need another npm
+ * package.
+ */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -19,7 +22,10 @@ import {
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** The global setup files that share one store among all test files. The guide shows two for Jest and one for Node.js. */
+/**
+ * The global setup and teardown files from the guide, which let all test files share one cluster. The first two are for Jest, and
+ * the third is for `node:test`.
+ */
 const globalSetups = Array.from(
   readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
@@ -46,7 +52,7 @@ test('Jest passes the Vitest examples, once the Vitest import is removed and the
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
 
-test('Vitest passes the examples, some of which share one store', async () => {
+test('Vitest passes the examples, some of which share one cluster', async () => {
   for (const [index, code] of findBlocks('vitest').entries())
     writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
@@ -58,7 +64,7 @@ test('Vitest passes the examples, some of which share one store', async () => {
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
 
-test('the race is found, and reported as the guide shows', () => {
+test('the simulator finds the race condition in the example, and prints the documented report', () => {
   const [program = '', expectedReport = ''] = findBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };
@@ -73,11 +79,11 @@ test('the race is found, and reported as the guide shows', () => {
   });
 });
 
-test('Node.js 24 starts one store for all test files', async () => {
+test('the global setup for node:test starts one cluster for all test files on Node.js 24', async () => {
   const code = `
     import { test } from 'node:test';
     import { connect } from 'oxide-kv/client';
-    test('reaches it', async () => {
+    test('connects to the shared cluster', async () => {
       const client = await connect(process.env.OXIDE_KV_ENDPOINT);
       await client.clear('');
       await client.close();

@@ -1,4 +1,7 @@
-/** Runs the examples of the documentation. Code blocks marked `run`, `server`, `check` and so on must behave as documented. */
+/**
+ * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a tag, such
+ * as `run` or `server`, after the language name.
+ */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -26,13 +29,13 @@ import {
 } from './support/readme.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
-interface Step {
+interface ConsoleStep {
   readonly command: string;
   readonly output: string;
 }
 
-function parseSteps(mark: string): readonly Step[] {
-  const parts = findBlocks(mark).join('').split(/^\$ /m).slice(1);
+function parseSteps(tag: string): readonly ConsoleStep[] {
+  const parts = findBlocks(tag).join('').split(/^\$ /m).slice(1);
   return parts.map((part) => {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
@@ -59,10 +62,10 @@ describe('the documentation', () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  test('has blocks of every kind', () => {
+  test('has the expected number of code blocks with each tag', () => {
     expect(findBlocks('run')).toHaveLength(6);
     expect(findBlocks('vitest')).toHaveLength(3);
-    for (const mark of [
+    for (const tag of [
       'lead',
       'cron',
       'config',
@@ -74,7 +77,7 @@ describe('the documentation', () => {
       'check',
       'script',
     ])
-      expect(findBlocks(mark), mark).toHaveLength(1);
+      expect(findBlocks(tag), tag).toHaveLength(1);
     expect(parseSteps('server')).toHaveLength(3);
     expect(parseSteps('cli')).toHaveLength(7);
   });
@@ -94,18 +97,18 @@ describe('the documentation', () => {
     expect(output).toBe(programs.map(({ expectedOutput }) => expectedOutput).join('--\n'));
   });
 
-  test('one server becomes leader, and another takes over when the lock is deleted', async () => {
+  test('one application server wins the leader lock, and the other takes over when the lock is deleted', async () => {
     const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
-    // If the other server is still starting, the current leader gets the lock again, so the deletion is repeated.
+    // If the other server is still starting, the same server acquires the lock again. The lock is therefore deleted repeatedly.
     await until('the other server is the leader', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);
     });
   });
 
-  test('a server reads its configuration, and sees later changes', async () => {
+  test('an application server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
     const lines = startServerProgram(findBlocks('config').join(''), folder, getAddress(1));
@@ -116,12 +119,12 @@ describe('the documentation', () => {
     await client.clear('');
   });
 
-  test('the test for node:test passes', async () => {
+  test('the example that uses node:test passes', async () => {
     writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
     expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
-  test('the script prints the documented output', async () => {
+  test('the demo script prints the documented output', async () => {
     const [scriptText = ''] = findBlocks('script');
     writeFileSync(join(folder, 'isolated.txt'), scriptText);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
@@ -146,7 +149,7 @@ describe('the documentation', () => {
     }
   });
 
-  test('the status table has the columns shown, and a leader', async () => {
+  test('the status table has the documented columns, and shows one leader', async () => {
     const [step] = parseSteps('status');
     const { out } = await runInProcess(['status', '-e', getAddress(1)]);
     expect(parseHeadings(out)).toEqual(parseHeadings(step?.output));
@@ -163,7 +166,7 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
-  test('has a shell script that ends by itself', async () => {
+  test('has a shell script that starts a cluster, writes a key and exits', async () => {
     const port = await findFreePorts(3);
     const [documentedScript = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
@@ -180,7 +183,7 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
   });
 
-  test('names only commands that exist, with their options', async () => {
+  test('mentions only commands and options that exist', async () => {
     const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
     const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));

@@ -1,6 +1,6 @@
 /**
- * Checks what the linter has no rules for: the layering of imports, the opening comments, and the wording of sources and
- * documentation.
+ * Checks conventions that the linter has no rules for: the layering of imports, the header comments of files, and the wording of
+ * sources and documentation.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { describe, expect, test } from 'vitest';
 
 /**
  * The folders and files of `src`, from the lowest layer to the highest. Each may import only the entries before it, so they can
- * be read in this order. The code that runs a store (up to `index.ts`) therefore loads no simulator, demo or CLI code.
+ * be read in this order. The production code (up to `index.ts`) therefore loads no simulator, demo or CLI code.
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
@@ -18,8 +18,8 @@ const LAYER_ORDER = `
   .trim()
   .split(/\s+/);
 
-/** Folders of one layer, which do not import each other in either direction. */
-const SIBLINGS = [
+/** The folders within each group must not import each other, regardless of their order in `LAYER_ORDER`. */
+const INDEPENDENT_FOLDER_GROUPS = [
   ['raft', 'storage', 'kv'],
   ['node', 'server', 'client'],
 ];
@@ -29,7 +29,7 @@ function findLayer(path: string): number {
   return LAYER_ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
 }
 
-/** The entries at the top of the repository, besides the files of git, npm and the linters. */
+/** Matches the files and folders that are allowed in the root of the repository. All dotfiles are allowed. */
 const TOP_LEVEL_ENTRY =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
@@ -46,7 +46,12 @@ const paths = ['src', 'workers', 'bin', 'test'].flatMap((folder) =>
 const sources: ReadonlyMap<string, string> = new Map(
   paths.filter((path) => /\.tsx?$/.test(path)).map((path) => [path, read(path)]),
 );
-const pages = ['README.md', 'CHANGELOG.md', '.github/CONTRIBUTING.md', ...paths.filter((path) => path.endsWith('.md'))];
+const markdownPaths = [
+  'README.md',
+  'CHANGELOG.md',
+  '.github/CONTRIBUTING.md',
+  ...paths.filter((path) => path.endsWith('.md')),
+];
 
 /** Lists the files that a file imports, including type imports. */
 function listImports(path: string): readonly string[] {
@@ -72,7 +77,7 @@ function listHeadings(page: string): readonly string[] {
 }
 
 describe('the sources', () => {
-  test('import only folders that come before their own', () => {
+  test('import only from their own folder and from lower layers', () => {
     const violations = [...sources.keys()].flatMap((path) => {
       const layerIndex = findLayer(path);
       if (!path.startsWith('src/')) return [];
@@ -83,10 +88,11 @@ describe('the sources', () => {
     expect(violations).toEqual([]);
   });
 
-  test('import no other folder of their own layer, except for the interface of the storage engines', () => {
+  test('do not import from a folder that must stay independent, except that kv imports the storage engine interface', () => {
     const violations = [...sources.keys()].flatMap((path) => {
       const folder = LAYER_ORDER[findLayer(path)] ?? '';
-      const siblings = SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
+      const siblings =
+        INDEPENDENT_FOLDER_GROUPS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
       return listImports(path)
         .filter((target) => siblings.includes(LAYER_ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
@@ -95,7 +101,7 @@ describe('the sources', () => {
     expect(violations).toEqual([]);
   });
 
-  test('are all in use', () => {
+  test('are all reachable from an entry point or a test', () => {
     const unvisited = [...sources.keys()].filter((path) => ENTRY_POINTS.has(path) || !path.startsWith('src/'));
     const usedPaths = new Set<string>(unvisited);
     for (let path = unvisited.pop(); path !== undefined; path = unvisited.pop()) {
@@ -121,14 +127,14 @@ describe('the sources', () => {
     expect(findLines(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
   });
 
-  test('mark long tests only in test files, where the long run finds them', () => {
+  test('import long.ts only in test files, because the long test run does not search helper files for it', () => {
     const helpers = [...sources].filter(([path]) => !/\.test\.tsx?$/.test(path));
     expect(findLines(/from '.*\/long\.ts'/, helpers)).toEqual([]);
   });
 });
 
 describe('the sources and the documentation', () => {
-  const texts = [...sources, ...pages.map((page) => [page, read(page)] as const)];
+  const texts = [...sources, ...markdownPaths.map((page) => [page, read(page)] as const)];
 
   test('describe the product, and not its development process', () => {
     const processPattern =
@@ -148,7 +154,7 @@ describe('the sources and the documentation', () => {
   });
 
   test('have no comments in shell commands, because zsh passes comments to the program as arguments', () => {
-    const commands = pages.map((page) => {
+    const commands = markdownPaths.map((page) => {
       const blocks = Array.from(
         read(page).matchAll(/^```(?:sh|console)\b[^\n]*\n(.*?)^```$/gms),
         ([, lines = '']) => lines,
@@ -159,7 +165,7 @@ describe('the sources and the documentation', () => {
   });
 
   test('link to files and headings that exist', () => {
-    const links = pages.flatMap((page) =>
+    const links = markdownPaths.flatMap((page) =>
       Array.from(read(page).matchAll(/\]\((?!https?:)([^)]+)\)/g), ([, link = '']) => {
         const [path = '', heading] = link.split('#');
         return { page, path: path === '' ? page : join(dirname(page), path), heading };
