@@ -1,6 +1,9 @@
-/** `npm run tool -- attack` tests the storage against power cuts, failing calls and bit rot, and prints tables of the results. */
+/**
+ * `npm run tool -- attack` runs three fault injection tests, called attacks, against the storage layer: power cuts, failing file
+ * system calls, and bit rot. It prints a table of results for each.
+ */
 import { parseArgs } from 'node:util';
-import { type CrashResult, CRASH_EVERYTHING, attackByCrashes } from './crash-attack.ts';
+import { type CrashResult, FULL_CRASH_LIMITS, attackByCrashes } from './crash-attack.ts';
 import { type FaultResult, attackByFaults } from './fault-attack.ts';
 import { type FlipResult, attackByFlips } from './flip-attack.ts';
 import { createFlipTargets } from './flip-targets.ts';
@@ -66,21 +69,21 @@ function main(): void {
   const crashScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'crashes'));
   if (crashScenarios.length > 0)
     printTable(
-      ['power cuts', 'calls', 'effects', 'states'],
-      mapLazily(crashScenarios, (scenario): CrashResult => attackByCrashes(scenario, CRASH_EVERYTHING)),
-      ({ scenario, callCount, effectCount, stateCount }) => [scenario, callCount, effectCount, stateCount],
+      ['power cuts', 'calls', 'effects', 'images'],
+      mapLazily(crashScenarios, (scenario): CrashResult => attackByCrashes(scenario, FULL_CRASH_LIMITS)),
+      ({ scenario, callCount, effectCount, imageCount }) => [scenario, callCount, effectCount, imageCount],
     );
   const faultScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'faults'));
   if (faultScenarios.length > 0)
     printTable(
-      ['failing calls', 'calls', 'runs', 'survived'],
+      ['failing calls', 'calls', 'runs', 'completed'],
       mapLazily(faultScenarios, (scenario): FaultResult => attackByFaults(scenario, 1)),
-      ({ scenario, callCount, runCount, survivedCount }) => [scenario, callCount, runCount, survivedCount],
+      ({ scenario, callCount, runCount, completedCount }) => [scenario, callCount, runCount, completedCount],
     );
   const targets = createFlipTargets().filter(({ name }) => isChosen(name, 'flips'));
   if (targets.length > 0)
     printTable(
-      ['bit rot', 'bytes', 'flips', 'lengths', 'rejected', 'shortened', 'by cut', 'unchanged'],
+      ['bit rot', 'bytes', 'flips', 'truncated', 'rejected', 'flip loss', 'trunc loss', 'unchanged'],
       mapLazily(targets, (target): FlipResult => attackByFlips(target, 1)),
       ({
         target,
@@ -88,8 +91,8 @@ function main(): void {
         flipCount,
         truncationCount,
         rejectedCount,
-        shortenedByFlipCount,
-        shortenedByCutCount,
+        tailLostByFlipCount,
+        tailLostByTruncationCount,
         unchangedCount,
       }) => [
         target,
@@ -97,8 +100,8 @@ function main(): void {
         flipCount,
         truncationCount,
         rejectedCount,
-        shortenedByFlipCount,
-        shortenedByCutCount,
+        tailLostByFlipCount,
+        tailLostByTruncationCount,
         unchangedCount,
       ],
     );

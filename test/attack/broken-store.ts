@@ -36,7 +36,7 @@ export function createBrokenTarget(): FlipTarget {
   const fs = new CrashFileSystem();
   BROKEN_SCENARIO.setUp(fs);
   return {
-    name: 'careless',
+    name: 'file without a checksum',
     image: captureImage(fs),
     path: PATH,
     recover: read,

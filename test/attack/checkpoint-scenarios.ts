@@ -1,6 +1,6 @@
 /**
- * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the attacks compare the newest checkpoint and all
- * versions with what was written.
+ * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the newest checkpoint and all MVCC versions are
+ * compared with what was written.
  */
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -12,7 +12,7 @@ import { DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/tabl
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { tidyStore } from '../support/tidy-store.ts';
 import { type Scenario, Oracle, Violation } from './oracle.ts';
-import { formatContents, writeRound } from './versions.ts';
+import { formatContents, writeVersionBatch } from './versions.ts';
 
 const DIRECTORY = 'data/checkpoints';
 const STEPS_MAX = 10_000;
@@ -49,12 +49,12 @@ const MEMORY: StoreKind = {
     // Old snapshots may reappear after a power cut, because their removal only becomes durable with the next snapshot.
     if (countMatches(names, /^snapshot-/) > 4) return 'more than four snapshots';
     if (countMatches(names, /^incoming-/) > 2) return 'more than two incoming snapshots';
-    const foreignName = names.find((name) => !/^(snapshot|incoming)-/.test(name));
-    return foreignName === undefined ? undefined : `"${foreignName}"`;
+    const unexpectedName = names.find((name) => !/^(snapshot|incoming)-/.test(name));
+    return unexpectedName === undefined ? undefined : `"${unexpectedName}"`;
   },
 };
 
-function createTreeKind(manifestEditBytesMax: number): StoreKind {
+function createLsmKind(manifestEditBytesMax: number): StoreKind {
   return {
     name: 'tree',
     open: (fs) =>
@@ -75,14 +75,14 @@ function createTreeKind(manifestEditBytesMax: number): StoreKind {
   };
 }
 
-const TREE = createTreeKind(100_000);
-const TREE_WITH_SMALL_MANIFEST = createTreeKind(700);
+const LSM = createLsmKind(100_000);
+const LSM_WITH_SMALL_MANIFEST = createLsmKind(700);
 
 function makeDirectory(fs: FileSystem): void {
   fs.makeDirectory(DIRECTORY);
 }
 
-function createRecover(kind: StoreKind): (fs: FileSystem) => string {
+function createRecoverFunction(kind: StoreKind): (fs: FileSystem) => string {
   return (fs) => {
     const store = kind.open(fs);
     try {
@@ -102,7 +102,7 @@ function runUntilDone(isDone: () => boolean): void {
 /**
  * Writes a checkpoint. As on a real node, a failed attempt is retried with whatever the engine holds at the time of the retry.
  */
-function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
+function saveCheckpoint(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
   oracle.addCandidate(formatContents(store, checkpoint));
   oracle.runWithRetries(() => {
     const writer = store.beginCheckpoint(checkpoint.meta, checkpoint.state);
@@ -125,7 +125,7 @@ function createCheckpoint(index: number, compactedRevision = 0): Checkpoint {
 }
 
 /** A checkpoint from another store, ready to be sent. */
-interface Sender {
+interface OutgoingCheckpoint {
   readonly identity: SnapshotIdentity;
   /** The parts of the checkpoint stream, as pairs of offset and bytes. */
   readonly parts: readonly (readonly [number, Uint8Array])[];
@@ -133,14 +133,14 @@ interface Sender {
   readonly contents: string;
 }
 
-function createSender(kind: StoreKind): Sender {
+function createOutgoingCheckpoint(kind: StoreKind): OutgoingCheckpoint {
   const fs = new CrashFileSystem();
   makeDirectory(fs);
   const store = kind.open(fs);
   const oracle = new Oracle('');
-  for (const round of [7, 8, 9]) {
-    writeRound(store.engine, round);
-    save(store, oracle, createCheckpoint(round));
+  for (const batch of [7, 8, 9]) {
+    writeVersionBatch(store.engine, batch);
+    saveCheckpoint(store, oracle, createCheckpoint(batch));
     finishBackgroundWork(store, oracle);
   }
   const source = store.openSource();
@@ -159,26 +159,31 @@ function createSender(kind: StoreKind): Sender {
 
 function receive(
   store: CheckpointStore,
-  sender: Sender,
+  outgoing: OutgoingCheckpoint,
   onReceived: (incoming: IncomingCheckpoint) => void,
   partsMax = Infinity,
 ): void {
-  const incoming = store.receive(sender.identity);
+  const incoming = store.receive(outgoing.identity);
   try {
-    for (const [offset, bytes] of sender.parts.slice(0, partsMax)) incoming.write(offset, bytes);
+    for (const [offset, bytes] of outgoing.parts.slice(0, partsMax)) incoming.write(offset, bytes);
     onReceived(incoming);
   } finally {
     incoming.close();
   }
 }
 
-/** Receives and installs the sender's checkpoint, unless the store already has a checkpoint with the same or a higher index. */
-function install(store: CheckpointStore, oracle: Oracle, sender: Sender, onBeforeInstall: () => void = () => {}): void {
-  if ((store.newestCheckpoint?.meta.index ?? 0) >= sender.identity.index) return;
+/** Receives and installs `outgoing`, unless the store already has a checkpoint with the same or a higher index. */
+function install(
+  store: CheckpointStore,
+  oracle: Oracle,
+  outgoing: OutgoingCheckpoint,
+  onBeforeInstall: () => void = () => {},
+): void {
+  if ((store.newestCheckpoint?.meta.index ?? 0) >= outgoing.identity.index) return;
   onBeforeInstall();
-  oracle.addCandidate(sender.contents);
+  oracle.addCandidate(outgoing.contents);
   oracle.runWithRetries(() =>
-    receive(store, sender, (incoming) => {
+    receive(store, outgoing, (incoming) => {
       runUntilDone(() => incoming.verify().kind !== 'inProgress');
       if (incoming.verify().kind !== 'valid')
         throw new Violation(`the received checkpoint is ${incoming.verify().kind}`);
@@ -189,7 +194,7 @@ function install(store: CheckpointStore, oracle: Oracle, sender: Sender, onBefor
 }
 
 /**
- * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, it checks that the store still reads properly.
+ * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, `checkReads()` runs before the store is closed.
  */
 function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointStore) => void): void {
   const store = kind.open(fs);
@@ -203,7 +208,7 @@ function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: Checkpo
   }
 }
 
-/** After a disk error, reading and sending must either work or throw a StorageError. */
+/** After a disk error, reading the store's contents and its checkpoint stream must either succeed or throw a StorageError. */
 function checkReads(store: CheckpointStore): void {
   try {
     formatContents(store);
@@ -227,8 +232,8 @@ function createSetUp(kind: StoreKind, indexes: readonly number[]): (fs: CrashFil
     const store = kind.open(fs);
     const oracle = new Oracle('');
     for (const index of indexes) {
-      writeRound(store.engine, index);
-      save(store, oracle, createCheckpoint(index));
+      writeVersionBatch(store.engine, index);
+      saveCheckpoint(store, oracle, createCheckpoint(index));
     }
     store.close();
   };
@@ -243,85 +248,88 @@ function createScenario(
   return {
     name: `${kind.name}: ${name}`,
     setUp,
-    recover: createRecover(kind),
+    recover: createRecoverFunction(kind),
     run: (fs, oracle) => runWithStore(kind, fs, (store) => runSteps(store, oracle)),
   };
 }
 
-/** Puts versions and saves a checkpoint, `rounds` times. If `shouldCompact` is set, the last round also compacts history. */
-function saveRounds(store: CheckpointStore, oracle: Oracle, rounds: number, shouldCompact = false): void {
-  for (let round = 1; round <= rounds; round++) {
+/**
+ * Writes a batch of versions and saves a checkpoint, `count` times. If `shouldCompact` is set, the MVCC history is compacted
+ * before the last batch.
+ */
+function writeAndCheckpoint(store: CheckpointStore, oracle: Oracle, count: number, shouldCompact = false): void {
+  for (let batch = 1; batch <= count; batch++) {
     const index = (store.newestCheckpoint?.meta.index ?? 0) + 1;
     const previousCompactedRevision = Number(store.newestCheckpoint?.state[0] ?? 0);
-    const compactedRevision = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : previousCompactedRevision;
+    const compactedRevision = shouldCompact && batch === count ? (index - 1) * 1000 + 5 : previousCompactedRevision;
     if (compactedRevision > previousCompactedRevision) store.engine.compact(compactedRevision);
-    writeRound(store.engine, index);
-    save(store, oracle, createCheckpoint(index, compactedRevision));
+    writeVersionBatch(store.engine, index);
+    saveCheckpoint(store, oracle, createCheckpoint(index, compactedRevision));
   }
 }
 
 /** Creates the scenarios that apply to both stores. */
 function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
-  let sender: Sender | undefined;
-  const getSender = (): Sender => (sender ??= createSender(kind));
+  let outgoing: OutgoingCheckpoint | undefined;
+  const getOutgoing = (): OutgoingCheckpoint => (outgoing ??= createOutgoingCheckpoint(kind));
   return [
     createScenario(kind, 'creation and first checkpoint', makeDirectory, (store, oracle) =>
-      saveRounds(store, oracle, 1),
+      writeAndCheckpoint(store, oracle, 1),
     ),
     createScenario(kind, 'checkpoints', createSetUp(kind, [1]), (store, oracle) => {
-      saveRounds(store, oracle, 2);
-      writeRound(store.engine, (store.newestCheckpoint?.meta.index ?? 0) + 1);
+      writeAndCheckpoint(store, oracle, 2);
+      writeVersionBatch(store.engine, (store.newestCheckpoint?.meta.index ?? 0) + 1);
     }),
     createScenario(kind, 'receiving and installing', createSetUp(kind, [1, 2]), (store, oracle) => {
-      install(store, oracle, getSender(), () => writeRound(store.engine, 3));
-      saveRounds(store, oracle, 1);
+      install(store, oracle, getOutgoing(), () => writeVersionBatch(store.engine, 3));
+      writeAndCheckpoint(store, oracle, 1);
     }),
     {
       name: `${kind.name}: receiving again after a restart`,
       setUp: createSetUp(kind, [1]),
-      recover: createRecover(kind),
+      recover: createRecoverFunction(kind),
       run: (fs, oracle) => {
         runWithStore(kind, fs, (store) => {
-          oracle.runWithRetries(() => receive(store, getSender(), () => {}, 2));
+          oracle.runWithRetries(() => receive(store, getOutgoing(), () => {}, 2));
         });
-        runWithStore(kind, fs, (store) => install(store, oracle, getSender()));
+        runWithStore(kind, fs, (store) => install(store, oracle, getOutgoing()));
       },
     },
     createScenario(kind, 'receiving abandoned for another checkpoint', createSetUp(kind, [1]), (store, oracle) => {
       oracle.runWithRetries(() => {
-        const otherSender = { ...getSender(), identity: { ...getSender().identity, index: 8 } };
-        const switchSender = (incoming: IncomingCheckpoint): void => {
+        const olderOutgoing = { ...getOutgoing(), identity: { ...getOutgoing().identity, index: 8 } };
+        const switchCheckpoint = (incoming: IncomingCheckpoint): void => {
           incoming.close();
-          store.receive(getSender().identity).close();
+          store.receive(getOutgoing().identity).close();
         };
-        receive(store, otherSender, switchSender, 2);
+        receive(store, olderOutgoing, switchCheckpoint, 2);
       });
-      install(store, oracle, getSender());
+      install(store, oracle, getOutgoing());
     }),
   ];
 }
 
 export const CHECKPOINT_SCENARIOS: readonly Scenario[] = [
   ...createCommonScenarios(MEMORY),
-  ...createCommonScenarios(TREE),
-  createScenario(TREE, 'compactions', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
+  ...createCommonScenarios(LSM),
+  createScenario(LSM, 'compactions', createSetUp(LSM, [1, 2, 3]), (store, oracle) => {
     finishBackgroundWork(store, oracle);
-    saveRounds(store, oracle, 2);
+    writeAndCheckpoint(store, oracle, 2);
     finishBackgroundWork(store, oracle);
   }),
-  createScenario(TREE, 'history is compacted', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
-    saveRounds(store, oracle, 1, true);
+  createScenario(LSM, 'history is compacted', createSetUp(LSM, [1, 2, 3]), (store, oracle) => {
+    writeAndCheckpoint(store, oracle, 1, true);
     finishBackgroundWork(store, oracle);
-    saveRounds(store, oracle, 1);
+    writeAndCheckpoint(store, oracle, 1);
   }),
   createScenario(
-    TREE_WITH_SMALL_MANIFEST,
+    LSM_WITH_SMALL_MANIFEST,
     'manifest is rewritten',
-    createSetUp(TREE_WITH_SMALL_MANIFEST, [1, 2]),
+    createSetUp(LSM_WITH_SMALL_MANIFEST, [1, 2]),
     (store, oracle) => {
-      saveRounds(store, oracle, 2);
+      writeAndCheckpoint(store, oracle, 2);
       finishBackgroundWork(store, oracle);
-      saveRounds(store, oracle, 1);
+      writeAndCheckpoint(store, oracle, 1);
     },
   ),
 ];

@@ -1,18 +1,18 @@
 /**
- * Generates the disk states that a power cut can leave. Synced changes survive, and so may any subset of the rest (Pillai et
- * al., "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a prefix, or any of its
- * sectors of 512 or 4096 bytes, and the file may have grown to its new size with zeros.
+ * Generates the disk images that a power cut can leave. Synced changes survive, and so may any subset of the rest (Pillai et al.,
+ * "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a prefix, or any of its
+ * sectors of 512 or 4096 bytes. The file may still have grown to its new size, with zeros in place of the lost bytes.
  */
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';
-import { type Image, getParentDirectory } from './images.ts';
-import type { AllowedStateRange } from './oracle.ts';
+import { type DiskImage, getParentDirectory } from './images.ts';
+import type { CandidateRange } from './oracle.ts';
 
 const EMPTY_BYTES = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];
 /** With up to this many pending changes, every combination of kept and lost changes is generated. */
-const EXHAUSTIVE_MAX = 10;
+const EXHAUSTIVE_CHANGES_MAX = 10;
 const RANDOM_COMBINATIONS = 200;
 const TEARS_MAX = 24;
 const RANDOM_PREFIXES = 12;
@@ -22,57 +22,58 @@ type Outcome = 'lost' | 'kept' | Tear;
 
 interface Tear {
   /** The byte ranges [start, end) of the write that reached the disk. */
-  readonly pieces: readonly (readonly [number, number])[];
+  readonly keptRanges: readonly (readonly [number, number])[];
   /** Whether the file has the size that the whole write would have given it. */
-  readonly isGrown: boolean;
+  readonly hasFullSize: boolean;
 }
 
-/** A disk image after a power cut, with the range of states that a restart is allowed to recover from that image. */
+/** A disk image after a power cut, with the contents that a restart is allowed to recover from that image. */
 export interface CrashState {
-  readonly image: Image;
-  readonly allowedStates: AllowedStateRange;
+  readonly image: DiskImage;
+  readonly allowedCandidates: CandidateRange;
 }
 
 /** A disk that keeps changes pending until they are synced. */
-class PendingDisk {
+class BufferedDisk {
   readonly #directories: Set<string>;
-  readonly #names: Map<string, number>;
+  readonly #inodesByPath: Map<string, number>;
   readonly #contents: Map<number, Uint8Array> = new Map();
   pendingChanges: readonly Change[] = [];
 
-  constructor(image: Image, inodes: ReadonlyMap<string, number>) {
+  constructor(image: DiskImage, inodes: ReadonlyMap<string, number>) {
     this.#directories = new Set(image.directories);
-    this.#names = new Map(inodes);
+    this.#inodesByPath = new Map(inodes);
     for (const [path, inode] of inodes) this.#contents.set(inode, image.files.get(path) ?? EMPTY_BYTES);
   }
 
   sync(inode: number): void {
-    const isSynced = (change: Change): boolean => change.kind !== 'names' && change.inode === inode;
+    const isSynced = (change: Change): boolean => change.kind !== 'directoryEntries' && change.inode === inode;
     for (const change of this.pendingChanges) if (isSynced(change)) applyToFile(this.#contents, change, 'kept');
     this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
   syncDirectory(directory: string): void {
     const isSynced = (change: Change): boolean =>
-      change.kind === 'names' && change.changes.some(({ path }) => getParentDirectory(path) === directory);
-    for (const change of this.pendingChanges) if (isSynced(change)) applyNames(this.#names, this.#directories, change);
+      change.kind === 'directoryEntries' && change.changes.some(({ path }) => getParentDirectory(path) === directory);
+    for (const change of this.pendingChanges)
+      if (isSynced(change)) applyToDirectoryEntries(this.#inodesByPath, this.#directories, change);
     this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
   /** Builds the image that results when `outcomes[i]` happens to pending change i. */
-  buildImage(outcomes: readonly Outcome[]): Image {
+  buildImage(outcomes: readonly Outcome[]): DiskImage {
     const directories = new Set(this.#directories);
-    const names = new Map(this.#names);
+    const inodesByPath = new Map(this.#inodesByPath);
     const contents = new Map(this.#contents);
     for (const [i, change] of this.pendingChanges.entries()) {
       const outcome = at(outcomes, i);
       if (outcome === 'lost') continue;
-      if (change.kind === 'names') applyNames(names, directories, change);
+      if (change.kind === 'directoryEntries') applyToDirectoryEntries(inodesByPath, directories, change);
       else applyToFile(contents, change, outcome);
     }
     const reachableDirectories = new Set([...directories].filter((path) => isReachable(path, directories)));
     const files = new Map<string, Uint8Array>();
-    for (const [path, inode] of names)
+    for (const [path, inode] of inodesByPath)
       if (isReachable(path, directories)) files.set(path, contents.get(inode) ?? EMPTY_BYTES);
     return { directories: reachableDirectories, files };
   }
@@ -83,34 +84,34 @@ function isReachable(path: string, directories: ReadonlySet<string>): boolean {
   return parent === '' || (directories.has(parent) && isReachable(parent, directories));
 }
 
-function applyNames(names: Map<string, number>, directories: Set<string>, change: Change): void {
-  if (change.kind !== 'names') return;
-  for (const { path, node } of change.changes) {
-    if (node === 'directory') directories.add(path);
-    else if (node === undefined) names.delete(path);
-    else names.set(path, node);
+function applyToDirectoryEntries(inodesByPath: Map<string, number>, directories: Set<string>, change: Change): void {
+  if (change.kind !== 'directoryEntries') return;
+  for (const { path, inode } of change.changes) {
+    if (inode === 'directory') directories.add(path);
+    else if (inode === undefined) inodesByPath.delete(path);
+    else inodesByPath.set(path, inode);
   }
 }
 
 function applyToFile(contents: Map<number, Uint8Array>, change: Change, outcome: 'kept' | Tear): void {
-  if (change.kind === 'names') return;
+  if (change.kind === 'directoryEntries') return;
   const before = contents.get(change.inode) ?? EMPTY_BYTES;
   contents.set(change.inode, applyChange(before, change, outcome));
 }
 
 function applyChange(
   before: Uint8Array,
-  change: Exclude<Change, { readonly kind: 'names' }>,
+  change: Exclude<Change, { readonly kind: 'directoryEntries' }>,
   outcome: 'kept' | Tear,
 ): Uint8Array {
   if (change.kind === 'truncate') return resize(before, change.size);
   const { offset, bytes } = change;
-  const pieces = outcome === 'kept' ? [[0, bytes.length] as const] : outcome.pieces;
+  const keptRanges = outcome === 'kept' ? [[0, bytes.length] as const] : outcome.keptRanges;
   let end = before.length;
-  if (outcome === 'kept' || outcome.isGrown) end = Math.max(end, offset + bytes.length);
-  for (const [, pieceEnd] of pieces) end = Math.max(end, offset + pieceEnd);
+  if (outcome === 'kept' || outcome.hasFullSize) end = Math.max(end, offset + bytes.length);
+  for (const [, rangeEnd] of keptRanges) end = Math.max(end, offset + rangeEnd);
   const after = resize(before, end);
-  for (const [start, stop] of pieces) after.set(bytes.subarray(start, stop), offset + start);
+  for (const [start, stop] of keptRanges) after.set(bytes.subarray(start, stop), offset + start);
   return after;
 }
 
@@ -121,32 +122,32 @@ function resize(bytes: Uint8Array, size: number): Uint8Array {
 }
 
 /**
- * Yields the states that a power cut can leave after each effect. A few states may be yielded more than once.
+ * Yields the disk images that a power cut can leave after each effect. A few images may be yielded more than once.
  *
- * @param options.statesPerEffect the maximum number of states for each effect
+ * @param options.imagesPerEffect the maximum number of images for each effect
  */
 export function* generateCrashStates(
-  initial: { readonly image: Image; readonly inodes: ReadonlyMap<string, number> },
+  initial: { readonly image: DiskImage; readonly inodes: ReadonlyMap<string, number> },
   effects: readonly Effect[],
-  options: { readonly random: Random; readonly statesPerEffect: number },
+  options: { readonly random: Random; readonly imagesPerEffect: number },
 ): IterableIterator<CrashState> {
-  const disk = new PendingDisk(initial.image, initial.inodes);
-  let allowedStates: AllowedStateRange = { from: 0, to: 0 };
+  const disk = new BufferedDisk(initial.image, initial.inodes);
+  let allowedCandidates: CandidateRange = { from: 0, to: 0 };
   for (const effect of effects) {
     let isNewChange = false;
-    if (effect.kind === 'allowedStates') ({ allowedStates } = effect);
+    if (effect.kind === 'allowedCandidates') ({ allowedCandidates } = effect);
     else if (effect.kind === 'sync') disk.sync(effect.inode);
     else if (effect.kind === 'syncDirectory') disk.syncDirectory(effect.directory);
     else {
       disk.pendingChanges = [...disk.pendingChanges, effect];
       isNewChange = true;
     }
-    // A state that loses the newest change was already generated for an earlier effect, so it is skipped.
+    // An image without the newest change was already generated for an earlier effect, so it is skipped.
     const combinations = generateOutcomes(disk.pendingChanges, options.random).filter(
       (outcomes) => !isNewChange || outcomes.at(-1) !== 'lost',
     );
-    for (const outcomes of sample(combinations, options.statesPerEffect, options.random))
-      yield { image: disk.buildImage(outcomes), allowedStates };
+    for (const outcomes of sample(combinations, options.imagesPerEffect, options.random))
+      yield { image: disk.buildImage(outcomes), allowedCandidates };
   }
 }
 
@@ -175,7 +176,7 @@ function generateOutcomes(pending: readonly Change[], random: Random): readonly 
   const count = pending.length;
   const fillWith = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
   const combinations: Outcome[][] = [fillWith('kept'), fillWith('lost')];
-  if (count <= EXHAUSTIVE_MAX) {
+  if (count <= EXHAUSTIVE_CHANGES_MAX) {
     for (let bits = 1; bits < 2 ** count - 1; bits++)
       combinations.push(pending.map((_, i) => ((bits >> i) & 1 ? 'kept' : 'lost')));
   } else {
@@ -209,11 +210,11 @@ function pickOutcome(tears: readonly Tear[], random: Random): Outcome {
 /** Generates ways in which a write can be torn. */
 function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
   const { length } = bytes;
-  const pieceLists: (readonly (readonly [number, number])[])[] = [[]];
+  const rangeLists: (readonly (readonly [number, number])[])[] = [[]];
   // The offsets 15 and 24 are the sizes of a record header and a segment header of the write-ahead log.
   const ends = [1, length >> 1, length - 1, 15, 24];
   for (let i = 0; i < RANDOM_PREFIXES; i++) ends.push(random.int(1, length));
-  for (const end of new Set(ends)) if (end > 0 && end < length) pieceLists.push([[0, end]]);
+  for (const end of new Set(ends)) if (end > 0 && end < length) rangeLists.push([[0, end]]);
   for (const sectorBytes of SECTOR_BYTES) {
     const sectors: (readonly [number, number])[] = [];
     for (let start = 0; start < length; start += sectorBytes)
@@ -222,11 +223,11 @@ function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
     const subsetCount = 2 ** sectors.length - 2;
     for (let i = 1; i <= Math.min(subsetCount, TEARS_MAX); i++) {
       const bits = subsetCount <= TEARS_MAX ? i : random.int(1, subsetCount);
-      pieceLists.push(sectors.filter((_, s) => Math.floor(bits / 2 ** s) % 2 === 1));
+      rangeLists.push(sectors.filter((_, s) => Math.floor(bits / 2 ** s) % 2 === 1));
     }
   }
-  return pieceLists.flatMap((pieces) => [
-    ...(pieces.length > 0 ? [{ pieces, isGrown: false }] : []),
-    { pieces, isGrown: true },
+  return rangeLists.flatMap((keptRanges) => [
+    ...(keptRanges.length > 0 ? [{ keptRanges, hasFullSize: false }] : []),
+    { keptRanges, hasFullSize: true },
   ]);
 }

@@ -1,4 +1,4 @@
-/** Scenarios of the data directory and of the small files in it. */
+/** Scenarios for the data directory and its metadata files, node.json and peers.json. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
@@ -8,7 +8,7 @@ import { type Scenario, type Oracle, Violation } from './oracle.ts';
 const PATH = 'srv/node';
 const LOCK = 'LOCK.7.local.0a1b2c3d.host';
 
-function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
+function open(fs: FileSystem, incarnation = 'set by restart'): DataDirectory {
   return openDataDirectory({
     fs,
     path: PATH,
@@ -19,7 +19,7 @@ function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
 }
 
 /** Checks that the directory has only the expected files. Each may have one temporary file, which the next write replaces. */
-function checkNames(fs: FileSystem): void {
+function checkNoLeftoverFiles(fs: FileSystem): void {
   const allowed = /^(node\.json|peers\.json(\.tmp)?|node\.json\.tmp|wal|snapshots)$/;
   const other = fs.list(PATH).find((name) => !allowed.test(name) && name !== LOCK);
   if (other !== undefined) throw new Violation(`"${other}" is left over`);
@@ -35,7 +35,7 @@ function recoverDirectory(fs: FileSystem): string {
   const { incarnation, isNew } = directory;
   if (isNew !== (storedIncarnation === undefined))
     throw new Violation('`isNew` does not say whether the directory was created');
-  checkNames(fs);
+  checkNoLeftoverFiles(fs);
   return incarnation;
 }
 
@@ -43,7 +43,7 @@ function recoverDirectory(fs: FileSystem): string {
 function recoverPeerStore(fs: FileSystem): string {
   open(fs);
   const peerStore = new PeerStore(fs, PATH, [1, 2, 3]);
-  checkNames(fs);
+  checkNoLeftoverFiles(fs);
   return formatPeers(peerStore);
 }
 
@@ -65,9 +65,9 @@ function setUpDirectory(fs: CrashFileSystem): void {
 
 /** Creates the directory. Once `open` has returned, the incarnation must never change. */
 function createDirectory(fs: FileSystem, oracle: Oracle): void {
-  oracle.addCandidate('of the first start');
+  oracle.addCandidate('set by first start');
   oracle.runWithRetries(() => {
-    open(fs, 'of the first start');
+    open(fs, 'set by first start');
     oracle.markDurable();
   });
 }
@@ -78,14 +78,14 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
     setUp: () => {},
     recover: recoverDirectory,
     run: createDirectory,
-    isRunOnce: true,
+    needsInitialDisk: true,
   },
   {
     name: 'directory: creation among leftovers',
     setUp: setUpInterruptedCreation,
     recover: recoverDirectory,
     run: createDirectory,
-    isRunOnce: true,
+    needsInitialDisk: true,
   },
   {
     name: 'directory: peers.json replaced',
@@ -94,7 +94,7 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
       formatPeers(new PeerStore(fs, PATH, [1, 2, 3]));
     },
     recover: recoverPeerStore,
-    isRunOnce: true,
+    needsInitialDisk: true,
     run: (fs, oracle) => {
       open(fs);
       const peerStore = new PeerStore(fs, PATH, [1, 2, 3]);

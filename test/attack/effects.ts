@@ -1,21 +1,22 @@
 /**
  * Records each effect that a program has on a disk, such as a write, a sync or a rename. Between the effects it records which
- * states a restart is allowed to recover.
+ * contents a restart is allowed to recover.
  */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { getParentDirectory, normalizePath } from './images.ts';
-import type { AllowedStateRange } from './oracle.ts';
+import type { CandidateRange } from './oracle.ts';
 
-/** Points a path at a file or a directory. `node` is the inode number of a file, or undefined if the path is removed. */
-export interface NameChange {
+/** Creates, replaces or removes a directory entry. */
+export interface DirectoryEntryChange {
   readonly path: string;
-  readonly node: number | 'directory' | undefined;
+  /** The inode number of a file, 'directory' for a new directory, or undefined if the entry is removed. */
+  readonly inode: number | 'directory' | undefined;
 }
 
-/** A change that is not durable until it is synced. The two name changes of a rename are kept or lost together. */
+/** A change that is not durable until it is synced. The two directory entry changes of a rename are kept or lost together. */
 export type Change =
-  | { readonly kind: 'names'; readonly changes: readonly NameChange[] }
+  | { readonly kind: 'directoryEntries'; readonly changes: readonly DirectoryEntryChange[] }
   | { readonly kind: 'write'; readonly inode: number; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly kind: 'truncate'; readonly inode: number; readonly size: number };
 
@@ -23,7 +24,7 @@ export type Effect =
   | Change
   | { readonly kind: 'sync'; readonly inode: number }
   | { readonly kind: 'syncDirectory'; readonly directory: string }
-  | { readonly kind: 'allowedStates'; readonly allowedStates: AllowedStateRange };
+  | { readonly kind: 'allowedCandidates'; readonly allowedCandidates: CandidateRange };
 
 /** Passes all calls to a working disk, and records their effects. */
 export class RecordingFileSystem implements FileSystem {
@@ -43,12 +44,12 @@ export class RecordingFileSystem implements FileSystem {
   }
 
   /** The number of calls so far, including those that change nothing. */
-  get calls(): number {
+  get callCount(): number {
     return this.#fs.callCount;
   }
 
-  recordAllowedStates(allowedStates: AllowedStateRange): void {
-    this.effects.push({ kind: 'allowedStates', allowedStates });
+  recordAllowedCandidates(allowedCandidates: CandidateRange): void {
+    this.effects.push({ kind: 'allowedCandidates', allowedCandidates });
   }
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
@@ -58,7 +59,7 @@ export class RecordingFileSystem implements FileSystem {
       const inode = this.#nextInode;
       this.#nextInode += 1;
       this.#inodes.set(normalizedPath, inode);
-      this.effects.push({ kind: 'names', changes: [{ path: normalizedPath, node: inode }] });
+      this.effects.push({ kind: 'directoryEntries', changes: [{ path: normalizedPath, inode: inode }] });
     }
     const inode = this.#inodes.get(normalizedPath);
     if (inode === undefined) throw new Error(`"${path}" is unknown`);
@@ -87,28 +88,28 @@ export class RecordingFileSystem implements FileSystem {
       missingDirectories.unshift(normalizedPath);
     this.#fs.makeDirectory(path);
     for (const directory of missingDirectories)
-      this.effects.push({ kind: 'names', changes: [{ path: directory, node: 'directory' }] });
+      this.effects.push({ kind: 'directoryEntries', changes: [{ path: directory, inode: 'directory' }] });
   }
 
   rename(from: string, to: string): void {
     this.#fs.rename(from, to);
     const [source, target] = [normalizePath(from), normalizePath(to)];
-    const node = this.#inodes.get(source);
-    if (node === undefined) throw new Error(`"${from}" is unknown`);
+    const inode = this.#inodes.get(source);
+    if (inode === undefined) throw new Error(`"${from}" is unknown`);
     this.#inodes.delete(source);
-    this.#inodes.set(target, node);
+    this.#inodes.set(target, inode);
     const changes = [
-      { path: source, node: undefined },
-      { path: target, node },
+      { path: source, inode: undefined },
+      { path: target, inode },
     ];
-    this.effects.push({ kind: 'names', changes });
+    this.effects.push({ kind: 'directoryEntries', changes });
   }
 
   remove(path: string): void {
     this.#fs.remove(path);
     const normalizedPath = normalizePath(path);
     this.#inodes.delete(normalizedPath);
-    this.effects.push({ kind: 'names', changes: [{ path: normalizedPath, node: undefined }] });
+    this.effects.push({ kind: 'directoryEntries', changes: [{ path: normalizedPath, inode: undefined }] });
   }
 
   syncDirectory(path: string): void {

@@ -14,7 +14,9 @@ import { type MessageBody, SoloNode, createDisk, createPutEntries, createSnapsho
 import { MEMORY_NODE, LSM_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
-/** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
+/**
+ * Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync stops a node permanently.
+ */
 const EXHAUSTION_ERRORS: readonly (readonly [Errno, readonly CallKind[]])[] = [
   ['ENOSPC', ['create', 'makeDirectory', 'rename', 'write']],
   ['EMFILE', ['create', 'open', 'list', 'syncDirectory']],
@@ -40,12 +42,12 @@ export function attackByExhaustion(seed: number | string): void {
 
 class ExhaustionAttack {
   readonly #random: Random;
-  readonly #kind: typeof MEMORY_NODE;
+  readonly #storeKind: typeof MEMORY_NODE;
   #fs: CrashFileSystem = createDisk();
-  #solo: SoloNode | undefined;
+  #follower: SoloNode | undefined;
   /** The state that the node has acknowledged: its last term, its vote in that term, and its last log index. */
-  #acknowledged = { term: 0, vote: 0, match: 0 };
-  /* These fields describe the current leader, whose log has every entry. */
+  #acknowledged = { term: 0, vote: 0, lastIndex: 0 };
+  /* The test plays the leader, whose log has every entry. This field and those below it are the leader's state. */
   #leader = 2;
   #term = 0;
   #log: readonly Entry[] = [];
@@ -56,7 +58,7 @@ class ExhaustionAttack {
   constructor(random: Random) {
     this.#random = random;
     for (const path of ['data', '']) this.#fs.syncDirectory(path);
-    this.#kind = random.pick([MEMORY_NODE, LSM_NODE]);
+    this.#storeKind = random.pick([MEMORY_NODE, LSM_NODE]);
   }
 
   runWithCrashes(): void {
@@ -106,26 +108,26 @@ class ExhaustionAttack {
     const start = (): SoloNode =>
       new SoloNode({
         fs: this.#fs,
-        openStore: this.#kind.openStore,
+        openStore: this.#storeKind.openStore,
         segmentBytesMax: 100,
         snapshotEntries: 5,
       });
     try {
-      this.#solo = start();
+      this.#follower = start();
     } catch (error) {
       if (!(error instanceof StorageError && error.isResourceExhausted)) throw error;
       // The node reported the exhausted resource, and must start once that is available again.
       this.#fs.intercept = undefined;
-      this.#solo = start();
+      this.#follower = start();
     }
-    const { raft, isAbstaining } = this.#solo.node.getInvariantState();
-    const { term, vote, match } = this.#acknowledged;
+    const { raft, isAbstaining } = this.#follower.node.getInvariantState();
+    const { term, vote, lastIndex } = this.#acknowledged;
     const isHardStateKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
-    if (!isHardStateKept || raft.last.index < match || isAbstaining)
+    if (!isHardStateKept || raft.last.index < lastIndex || isAbstaining)
       throw new Violation(
         `the node acknowledged ${JSON.stringify(this.#acknowledged)}, but restarts with ${JSON.stringify(raft)}`,
       );
-    this.#solo.completeHandshakes();
+    this.#follower.completeHandshakes();
   }
 
   #runRandomAction(): void {
@@ -139,11 +141,11 @@ class ExhaustionAttack {
   }
 
   #compact(): void {
-    this.#solo?.submit({ kind: 'compact' });
+    this.#follower?.submit({ kind: 'compact' });
     this.#runTurn(1);
   }
 
-  /** Starts a new term, in which the peer that was not the leader requests the node's vote. The peers are nodes 2 and 3. */
+  /** Starts a new term, and requests the node's vote. The peers, nodes 2 and 3, take turns as the candidate. */
   #startElection(): void {
     this.#runTurn(ELECTION_WAIT_MS);
     this.#leader = 5 - this.#leader;
@@ -176,7 +178,7 @@ class ExhaustionAttack {
     this.#appendToLeaderLog(3);
     this.#commitIndex = this.#log.length;
     const position = this.#getPosition(this.#commitIndex);
-    this.#solo?.deliver(this.#leader, createSnapshotPart(this.#term, position));
+    this.#follower?.deliver(this.#leader, createSnapshotPart(this.#term, position));
   }
 
   #getPosition(index: number): LogPosition {
@@ -184,31 +186,31 @@ class ExhaustionAttack {
   }
 
   #send(body: MessageBody): void {
-    this.#solo?.deliverRaft(this.#leader, body);
+    this.#follower?.deliverRaft(this.#leader, body);
   }
 
   /** Runs one turn of the node, and records what it acknowledges. */
   #runTurn(afterMs: number): void {
-    for (const { to, envelope } of this.#solo?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
-    if (this.#solo?.node.mustRestart === true) return this.#start();
-    if (this.#solo?.node.getInvariantState().storage === 'failed')
+    for (const { to, envelope } of this.#follower?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
+    if (this.#follower?.node.mustRestart === true) return this.#start();
+    if (this.#follower?.node.getInvariantState().storage === 'failed')
       throw new Violation('resource exhaustion stopped the node permanently');
   }
 
   #handleMessage(to: number, envelope: Envelope): void {
     if (envelope.kind !== 'raft') return;
     const { message } = envelope;
-    const { term, vote, match } = this.#acknowledged;
+    const { term, vote, lastIndex } = this.#acknowledged;
     if (message.kind === 'voteReply' && message.granted && !message.isPreVote) {
       if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
         throw new Violation(`the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
-      this.#acknowledged = { term: message.term, vote: to, match };
+      this.#acknowledged = { term: message.term, vote: to, lastIndex };
     } else if (message.kind === 'appendReply') {
       this.#matchIndex = message.match;
       this.#acknowledged = {
         term: message.term,
         vote: message.term > term ? 0 : vote,
-        match: Math.max(match, message.match),
+        lastIndex: Math.max(lastIndex, message.match),
       };
     } else if (message.kind === 'appendReject')
       this.#matchIndex = Math.min(message.hint.index, message.rejectedIndex - 1);

@@ -6,8 +6,8 @@
 import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
 import { createInitialImage } from './crash-attack.ts';
-import { type Image, restoreDisk } from './images.ts';
-import { isExpectedError, formatError, restart } from './restart.ts';
+import { type DiskImage, restoreDisk } from './images.ts';
+import { isExpectedError, formatError, restartAndVerify } from './restart.ts';
 import { type Scenario, Oracle, Violation, checkContents } from './oracle.ts';
 
 /** A kind of disk error. `createFault` returns undefined for a call that cannot fail in this way. */
@@ -32,7 +32,7 @@ const FAULT_KINDS: readonly FaultKind[] = [
 ];
 
 /**
- * A step that fails with a disk error is tried up to this many times, because a real node also retries, for example a failed
+ * A step that fails with a disk error is tried up to this many times. A real node also retries some steps, such as writing a
  * checkpoint.
  */
 const TRIES_MAX = 3;
@@ -43,8 +43,8 @@ export interface FaultResult {
   readonly callCount: number;
   /** The number of runs in which a call failed. */
   readonly runCount: number;
-  /** The number of those runs in which the scenario still finished. */
-  readonly survivedCount: number;
+  /** The number of runs in which the scenario completed despite a failed call. */
+  readonly completedCount: number;
   readonly violations: readonly string[];
 }
 
@@ -55,17 +55,17 @@ export function attackByFaults(scenario: Scenario, stride: number): FaultResult 
 
 class FaultAttack {
   readonly #scenario: Scenario;
-  readonly #image: Image;
+  readonly #image: DiskImage;
   readonly #initialContents: string;
   readonly #violations: string[] = [];
   #runCount = 0;
-  #survivedCount = 0;
+  #completedCount = 0;
   #callsMax = 0;
 
   constructor(scenario: Scenario) {
     this.#scenario = scenario;
     this.#image = createInitialImage(scenario);
-    this.#initialContents = restart(scenario, restoreDisk(this.#image));
+    this.#initialContents = restartAndVerify(scenario, restoreDisk(this.#image));
   }
 
   run(stride: number): FaultResult {
@@ -86,37 +86,37 @@ class FaultAttack {
       scenario: name,
       callCount,
       runCount: this.#runCount,
-      survivedCount: this.#survivedCount,
+      completedCount: this.#completedCount,
       violations: this.#violations,
     };
   }
 
-  #runWithFault(n: number, kind: FaultKind, isPermanent: boolean): void {
+  #runWithFault(failingCallNumber: number, kind: FaultKind, isPermanent: boolean): void {
     if (this.#violations.length >= VIOLATIONS_MAX) return;
     const fs = restoreDisk(this.#image);
     const injector = new FaultInjector(kind, {
-      firstFaultyCall: fs.callCount + n,
+      firstFaultyCall: fs.callCount + failingCallNumber,
       isPermanent,
       callsMax: this.#callsMax,
     });
     fs.intercept = injector.intercept;
-    const oracle = new Oracle(this.#initialContents, undefined, 1 + (n % TRIES_MAX));
+    const oracle = new Oracle(this.#initialContents, undefined, 1 + (failingCallNumber % TRIES_MAX));
     try {
       const hasFinished = this.#runScenario(fs, oracle);
       fs.intercept = undefined;
       if (injector.firstFailedCall === undefined) return;
       this.#runCount += 1;
-      if (hasFinished) this.#survivedCount += 1;
+      if (hasFinished) this.#completedCount += 1;
       if (!hasFinished && fs.openFileCount > 0 && this.#scenario.runsWholeNode !== true)
         throw new Violation(`the scenario leaves ${fs.openFileCount} files open`);
-      const allowedStates = oracle.allowedStates;
+      const allowedCandidates = oracle.allowedCandidates;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
-      const diskAtRestart = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
-      const contents = restart(this.#scenario, diskAtRestart);
-      const problem = checkContents(oracle, allowedStates, contents);
+      const diskAtRestart = failingCallNumber % 2 === 0 ? fs.crash(new Random(failingCallNumber), 'worst') : fs;
+      const contents = restartAndVerify(this.#scenario, diskAtRestart);
+      const problem = checkContents(oracle, allowedCandidates, contents);
       if (problem !== undefined) throw new Violation(problem);
     } catch (error) {
-      const faultDescription = `call ${n} (${injector.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'permanently' : 'once'}`;
+      const faultDescription = `call ${failingCallNumber} (${injector.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'permanently' : 'once'}`;
       this.#violations.push(`${this.#scenario.name}: ${faultDescription}: ${formatError(error)}`);
     }
   }

@@ -17,6 +17,6 @@ describe('failing file system calls', { timeout: 120_000 }, () => {
   });
 
   test('detects a store that ignores disk errors', () => {
-    expect(attackByFaults(BROKEN_SCENARIO, 1).violations.join()).toContain('lost what was acknowledged');
+    expect(attackByFaults(BROKEN_SCENARIO, 1).violations.join()).toContain('lost an acknowledged write');
   });
 });

@@ -3,7 +3,7 @@
  * fail with an error, or return what was written. The exception is a log, which may lose its last records if nothing on disk
  * proves that those records were durable.
  */
-import { type Image, restoreDisk } from './images.ts';
+import { type DiskImage, restoreDisk } from './images.ts';
 import { isExpectedError, formatError } from './restart.ts';
 import { Violation } from './oracle.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -11,7 +11,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 /** A file to damage. The other files of the image stay intact. */
 export interface FlipTarget {
   readonly name: string;
-  readonly image: Image;
+  readonly image: DiskImage;
   readonly path: string;
   /** Opens the storage, and returns all of its contents. */
   readonly recover: (fs: FileSystem) => string;
@@ -32,9 +32,9 @@ export interface FlipResult {
   /** The number of flips and truncations that were rejected with an expected error. */
   readonly rejectedCount: number;
   /** The number of flips after which a log had lost its last records. */
-  readonly shortenedByFlipCount: number;
+  readonly tailLostByFlipCount: number;
   /** The number of truncations after which a log had lost its last records. */
-  readonly shortenedByCutCount: number;
+  readonly tailLostByTruncationCount: number;
   /** The number of flips and truncations after which the contents were still complete. */
   readonly unchangedCount: number;
   readonly violations: readonly string[];
@@ -63,8 +63,8 @@ class FlipAttack {
   readonly #originalContents: string;
   readonly #violations: string[] = [];
   #rejectedCount = 0;
-  #shortenedByFlipCount = 0;
-  #shortenedByCutCount = 0;
+  #tailLostByFlipCount = 0;
+  #tailLostByTruncationCount = 0;
   #unchangedCount = 0;
 
   constructor(target: FlipTarget) {
@@ -89,7 +89,7 @@ class FlipAttack {
       this.#checkDamagedFile(
         this.#bytes.slice(0, end),
         allowedAfterTruncation,
-        () => `cut at ${end} of ${length} bytes`,
+        () => `truncated to ${end} of ${length} bytes`,
       );
     }
     return {
@@ -98,8 +98,8 @@ class FlipAttack {
       flipCount,
       truncationCount,
       rejectedCount: this.#rejectedCount,
-      shortenedByFlipCount: this.#shortenedByFlipCount,
-      shortenedByCutCount: this.#shortenedByCutCount,
+      tailLostByFlipCount: this.#tailLostByFlipCount,
+      tailLostByTruncationCount: this.#tailLostByTruncationCount,
       unchangedCount: this.#unchangedCount,
       violations: this.#violations,
     };
@@ -112,8 +112,8 @@ class FlipAttack {
       const contents = recover(fs);
       if (contents === this.#originalContents) this.#unchangedCount += 1;
       else if (!allowedContents.includes(contents)) throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
-      else if (bytes.length < this.#bytes.length) this.#shortenedByCutCount += 1;
-      else this.#shortenedByFlipCount += 1;
+      else if (bytes.length < this.#bytes.length) this.#tailLostByTruncationCount += 1;
+      else this.#tailLostByFlipCount += 1;
     } catch (error) {
       if (isExpectedError(error)) this.#rejectedCount += 1;
       else if (this.#violations.length < VIOLATIONS_MAX)

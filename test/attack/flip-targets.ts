@@ -1,4 +1,4 @@
-/** Files of about 4 KiB, one of each kind that the storage writes, for {@link attackByFlips}. */
+/** Creates the files that {@link attackByFlips} damages: one of each kind that the storage writes, most of about 4 KiB. */
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -12,7 +12,7 @@ import { Wal } from '../../src/storage/wal/wal.ts';
 import type { FlipTarget } from './flip-attack.ts';
 import { captureImage } from './images.ts';
 import { createExampleNode } from './node-scenarios.ts';
-import { formatContents, writeRound } from './versions.ts';
+import { formatContents, writeVersionBatch } from './versions.ts';
 
 const FILE_BYTES = 4096;
 const DIRECTORY = 'data';
@@ -55,12 +55,12 @@ function createLogTarget(hasNextSegment: boolean): FlipTarget {
   wal.close();
   const prefixes = texts.map((_, i) => texts.slice(0, i).join());
   return {
-    name: hasNextSegment ? 'log segment, finished' : 'log segment, the last',
+    name: hasNextSegment ? 'older log segment' : 'last log segment',
     image: captureImage(fs),
     path: `${DIRECTORY}/000001.wal`,
     recover: recoverLog,
     allowedAfterFlip: hasNextSegment ? [] : prefixes.slice(-2),
-    // Nothing on disk records the length of the last segment.
+    // Nothing on disk records the length of the last segment, so its truncation cannot be detected.
     allowedAfterTruncation: hasNextSegment ? [] : prefixes,
   };
 }
@@ -97,7 +97,7 @@ function createStateLines(): readonly string[] {
 function createSnapshotTarget(): FlipTarget {
   const fs = createDisk();
   const store = openMemoryStore(fs);
-  writeRound(store.engine, 1, 47);
+  writeVersionBatch(store.engine, 1, 47);
   writeCheckpoint(store, 1, ['0', 'state']);
   store.close();
   const path = `${DIRECTORY}/snapshot-00000000000000000001.jsonl`;
@@ -113,15 +113,15 @@ function createSnapshotTarget(): FlipTarget {
 }
 
 /** Creates an LSM tree, and targets the first of its files whose name matches `pattern`. */
-function createLsmTarget(name: string, pattern: RegExp, rounds: number, versionsPerRound: number): FlipTarget {
+function createLsmTarget(name: string, pattern: RegExp, batchCount: number, versionsPerBatch: number): FlipTarget {
   const fs = createDisk();
   const store = openLsmStore(fs);
-  // Nothing records how many edits a manifest had, so a truncated manifest may look like the valid manifest of an earlier state.
-  // Of those states, only the initial, empty one can be opened, because the files of the others have been deleted.
+  // Nothing records how many edits a manifest had, so a truncated manifest may look like a valid earlier one. The earlier
+  // manifests refer to files that have since been deleted, so only the initial, empty one can be opened.
   const emptyContents = formatContents(store);
-  for (let round = 1; round <= rounds; round++) {
-    writeRound(store.engine, round, versionsPerRound);
-    writeCheckpoint(store, round, round === rounds ? createStateLines() : ['0']);
+  for (let batch = 1; batch <= batchCount; batch++) {
+    writeVersionBatch(store.engine, batch, versionsPerBatch);
+    writeCheckpoint(store, batch, batch === batchCount ? createStateLines() : ['0']);
   }
   store.close();
   const file = fs.list(DIRECTORY).find((candidate) => pattern.test(candidate));
@@ -194,15 +194,15 @@ function createPeersTarget(): FlipTarget {
 
 /** Targets the log of a whole node, with its terms, votes and entries. */
 function createNodeLogTarget(): FlipTarget {
-  const { fs, path, recover, contents } = createExampleNode(FILE_BYTES);
+  const { fs, path, recover, contentsHistory } = createExampleNode(FILE_BYTES);
   return {
     name: 'log of a node',
     image: captureImage(fs),
     path,
     recover,
     // A flip may drop the last batch, because no later record proves that this batch was durable.
-    allowedAfterFlip: contents.slice(-2),
-    allowedAfterTruncation: contents,
+    allowedAfterFlip: contentsHistory.slice(-2),
+    allowedAfterTruncation: contentsHistory,
   };
 }
 

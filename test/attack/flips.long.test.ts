@@ -10,12 +10,18 @@ describe('bit rot', { timeout: 120_000 }, () => {
   test.each(createFlipTargets())('$name', (target) => {
     const result = attackByFlips(target, STRIDE);
     expect(result.violations).toEqual([]);
-    const { rejectedCount, shortenedByFlipCount, shortenedByCutCount, unchangedCount, flipCount, truncationCount } =
-      result;
-    expect(rejectedCount + shortenedByFlipCount + shortenedByCutCount + unchangedCount).toBe(
+    const {
+      rejectedCount,
+      tailLostByFlipCount,
+      tailLostByTruncationCount,
+      unchangedCount,
+      flipCount,
+      truncationCount,
+    } = result;
+    expect(rejectedCount + tailLostByFlipCount + tailLostByTruncationCount + unchangedCount).toBe(
       flipCount + truncationCount,
     );
-    expect(shortenedByFlipCount + unchangedCount).toBeLessThan(0.1 * flipCount + 2);
+    expect(tailLostByFlipCount + unchangedCount).toBeLessThan(0.1 * flipCount + 2);
   });
 
   test('detects a file without a checksum', () => {

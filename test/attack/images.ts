@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 
 /** All files and directories of a disk. The bytes must not be changed. Paths have no leading or trailing slash. */
-export interface Image {
+export interface DiskImage {
   readonly directories: ReadonlySet<string>;
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
@@ -22,7 +22,7 @@ export function getParentDirectory(path: string): string {
 }
 
 /** Creates a disk on which all files of the image are durable. */
-export function restoreDisk(image: Image): CrashFileSystem {
+export function restoreDisk(image: DiskImage): CrashFileSystem {
   const fs = new CrashFileSystem();
   // Parents sort before their children.
   for (const directory of [...image.directories].toSorted()) {
@@ -34,7 +34,7 @@ export function restoreDisk(image: Image): CrashFileSystem {
 }
 
 /** Captures what reads of the disk return now, including unsynced data. */
-export function captureImage(fs: CrashFileSystem): Image {
+export function captureImage(fs: CrashFileSystem): DiskImage {
   const directories = new Set<string>();
   const files = new Map<string, Uint8Array>();
   const walk = (directory: string): void => {
@@ -62,7 +62,7 @@ function peekFile(fs: CrashFileSystem, path: string): Uint8Array | undefined {
 
 const hashCache: WeakMap<Uint8Array, string> = new WeakMap();
 
-export function hashImage(image: Image): string {
+export function hashImage(image: DiskImage): string {
   const imageHash = createHash('sha1');
   for (const directory of [...image.directories].toSorted()) imageHash.update(`${directory}/\n`);
   for (const path of [...image.files.keys()].toSorted()) {

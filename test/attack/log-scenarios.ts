@@ -51,7 +51,7 @@ class LogDriver {
     this.#records = records;
   }
 
-  put(text: string): void {
+  append(text: string): void {
     this.#records = [...this.#records, { segment: this.#wal.currentSegment, text }];
     this.#addCandidate();
     this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [encodeUtf8(text)]));
@@ -129,32 +129,32 @@ function writeTornLog(fs: CrashFileSystem): void {
 
 export const LOG_SCENARIOS: readonly Scenario[] = [
   createScenario('creation', makeDirectory, (log) => {
-    log.put('a');
+    log.append('a');
     log.sync();
   }),
   createScenario(
     'append and sync',
     (fs) => writeSegments(fs, 1),
     (log) => {
-      for (const bytes of [5, 700, 30]) log.put(`a${bytes}`.padEnd(bytes, 'a'));
+      for (const bytes of [5, 700, 30]) log.append(`a${bytes}`.padEnd(bytes, 'a'));
       log.sync();
-      for (const bytes of [3, 1500, 40, 600]) log.put(`b${bytes}`.padEnd(bytes, 'b'));
+      for (const bytes of [3, 1500, 40, 600]) log.append(`b${bytes}`.padEnd(bytes, 'b'));
       log.sync();
-      log.put('c');
-      log.put('d'.padEnd(9000, 'd'));
+      log.append('c');
+      log.append('d'.padEnd(9000, 'd'));
       log.sync();
-      log.put('e');
+      log.append('e');
     },
   ),
   createScenario('batches', makeDirectory, (log) => {
     for (const batch of [0, 1, 2, 3]) {
-      for (let i = 0; i < 7; i++) log.put(`${batch}.${i}:`.padEnd(20 + ((i * 397 + batch * 811) % 1100), 'r'));
+      for (let i = 0; i < 7; i++) log.append(`${batch}.${i}:`.padEnd(20 + ((i * 397 + batch * 811) % 1100), 'r'));
       log.sync();
     }
   }),
   createScenario('appends after a torn tail', writeTornLog, (log) => {
-    log.put('x'.padEnd(400, 'x'));
-    log.put('y'.padEnd(700, 'y'));
+    log.append('x'.padEnd(400, 'x'));
+    log.append('y'.padEnd(700, 'y'));
     log.sync();
   }),
   createScenario(
@@ -162,29 +162,29 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
     (fs) => writeSegments(fs, 2),
     (log) => {
       for (let i = 0; i < 3; i++) {
-        log.put(`a${i}`.padEnd(i * 600, 'a'));
-        log.put(`b${i}`);
+        log.append(`a${i}`.padEnd(i * 600, 'a'));
+        log.append(`b${i}`);
         log.roll();
       }
-      log.put('c');
-      log.put('d'.padEnd(800, 'd'));
+      log.append('c');
+      log.append('d'.padEnd(800, 'd'));
     },
   ),
   createScenario(
     'roll, repeat the state and remove old segments',
     (fs) => writeSegments(fs, 4),
     (log) => {
-      log.put('a'.padEnd(700, 'a'));
+      log.append('a'.padEnd(700, 'a'));
       log.roll();
-      log.put('restated'.padEnd(600, '.'));
+      log.append('new base'.padEnd(600, '.'));
       log.sync();
       log.removeOldSegments();
-      log.put('b');
+      log.append('b');
       log.roll();
-      log.put('restated again');
+      log.append('newer log base');
       log.sync();
       log.removeOldSegments();
-      log.put('c');
+      log.append('c');
     },
   ),
 ];

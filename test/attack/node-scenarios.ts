@@ -23,8 +23,8 @@ const TURNS_MAX = 200;
 /** This is longer than any election timeout. */
 const WAIT_MS_MAX = 10_000;
 /**
- * A node with more files than this is leaking them. The limit leaves a margin for checkpoints or tables, for files whose removal
- * was not yet synced, and for segments that restarts add.
+ * A node with more files than this is leaking them. The limit leaves room for checkpoints and tables, for files whose removal was
+ * not yet synced, and for the log segments that restarts create.
  */
 const FILES_MAX = 20;
 
@@ -118,7 +118,7 @@ function createRecoverFunction(kind: StoreKind): (fs: FileSystem) => string {
       node.becomeLeader();
       const contents = node.readContents();
       const files = [...fs.list('data/wal'), ...fs.list(kind.directory)];
-      if (files.length > FILES_MAX) throw new Violation(`files pile up: ${files.join(' ')}`);
+      if (files.length > FILES_MAX) throw new Violation(`the node has too many files: ${files.join(' ')}`);
       return contents;
     } finally {
       node.stop();
@@ -165,25 +165,30 @@ const INITIAL_KEY_VALUES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Prepares a data directory by writing the initial keys `rounds` times. Enough rounds make the node write checkpoints. With 0
- * rounds, the directory stays empty.
+ * Prepares a data directory by writing each initial key `writesPerKey` times. Enough writes make the node write checkpoints. With
+ * 0, no node is started, and only the empty subdirectories are created.
  */
-function prepareDataDirectory(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
+function prepareDataDirectory(kind: StoreKind, fs: CrashFileSystem, writesPerKey: number): void {
   fs.makeDirectory('data/wal');
   fs.makeDirectory('data/snapshots');
-  if (rounds === 0) return;
+  if (writesPerKey === 0) return;
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
-  for (let round = 0; round < rounds; round++)
+  for (let writeIndex = 0; writeIndex < writesPerKey; writeIndex++)
     for (const [key, value] of INITIAL_KEY_VALUES)
-      node.send([createWriteRequest(createPut(key, round === rounds - 1 ? value : 'older'))]);
+      node.send([createWriteRequest(createPut(key, writeIndex === writesPerKey - 1 ? value : 'older'))]);
   node.stop();
 }
 
-function createScenario(kind: StoreKind, name: string, rounds: number, runSteps: (client: Client) => void): Scenario {
+function createScenario(
+  kind: StoreKind,
+  name: string,
+  writesPerKey: number,
+  runSteps: (client: Client) => void,
+): Scenario {
   return {
     name: `${kind.name}: ${name}`,
-    setUp: (fs) => prepareDataDirectory(kind, fs, rounds),
+    setUp: (fs) => prepareDataDirectory(kind, fs, writesPerKey),
     recover: createRecoverFunction(kind),
     runsWholeNode: true,
     run: (fs, oracle) => {
@@ -214,28 +219,28 @@ function createScenarios(kind: StoreKind): readonly Scenario[] {
 }
 
 /**
- * Creates a node whose log is one segment of about `bytes` bytes. The returned `contents` lists the node's key-values at the
- * start and after each write.
+ * Creates a node whose log is one segment of about `bytes` bytes. `contentsHistory` lists the node's key-values at the start and
+ * after each write.
  */
 export function createExampleNode(bytes: number): {
   readonly fs: CrashFileSystem;
   readonly path: string;
   readonly recover: (fs: FileSystem) => string;
-  readonly contents: readonly string[];
+  readonly contentsHistory: readonly string[];
 } {
   const fs = new CrashFileSystem();
   prepareDataDirectory(MEMORY_NODE, fs, 0);
   const kind = { ...MEMORY_NODE, hasDefaultSizes: true };
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
-  const contents = [node.readContents()];
+  const contentsHistory = [node.readContents()];
   const path = 'data/wal/000001.wal';
   for (let i = 0; fs.peekFile(path).length < bytes; i++) {
     node.send([createWriteRequest(createPut(`k${i}`, 'v'.repeat(50)))]);
-    contents.push(node.readContents());
+    contentsHistory.push(node.readContents());
   }
   node.stop();
-  return { fs, path, recover: createRecoverFunction(kind), contents };
+  return { fs, path, recover: createRecoverFunction(kind), contentsHistory };
 }
 
 export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY_NODE), ...createScenarios(LSM_NODE)];

@@ -6,7 +6,7 @@ import { StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 
-/** An attack found behaviour that the storage must never show. */
+/** Thrown when an attack finds that the storage has broken one of its guarantees. */
 export class Violation extends Error {
   override readonly name = 'Violation';
 }
@@ -16,41 +16,41 @@ export interface Scenario {
   readonly name: string;
   /** Writes the initial files to an empty disk. These files count as durable. */
   readonly setUp: (fs: CrashFileSystem) => void;
-  /** Opens the storage, uses it, and closes it even after an error. It records the expected contents in `oracle`. */
+  /** Opens the storage, uses it, and closes it even after an error. The expected contents are recorded in `oracle`. */
   readonly run: (fs: FileSystem, oracle: Oracle) => void;
   /** Opens the storage as a restart does, reads everything, checks that no files are left over, and closes it. */
   readonly recover: (fs: FileSystem) => string;
-  /** Whether the scenario needs its initial state, and so cannot run again on the disk that results from an earlier run. */
-  readonly isRunOnce?: boolean;
+  /** Whether the scenario works only on the disk from `setUp`, and so cannot run again after a power cut. */
+  readonly needsInitialDisk?: boolean;
   /** Whether the scenario runs a whole node. If so, every restart changes files, and a failed start may leave files open. */
   readonly runsWholeNode?: boolean;
 }
 
-/** The states that a restart may find, as an inclusive range of indexes into `Oracle.candidates`. */
-export interface AllowedStateRange {
+/** The contents that a restart may find, as an inclusive range of indexes into `Oracle.candidates`. */
+export interface CandidateRange {
   readonly from: number;
   readonly to: number;
 }
 
 export class Oracle {
-  /** The successive contents of the storage, oldest first. */
+  /** The successive contents of the storage, oldest first. Each is a candidate for what a restart will find. */
   readonly candidates: string[];
   #durableIndex = 0;
-  readonly #onChange: (allowedStates: AllowedStateRange) => void;
+  readonly #onChange: (allowedCandidates: CandidateRange) => void;
   readonly #triesMax: number;
 
   /**
-   * @param onChange called whenever {@link allowedStates} changes
+   * @param onChange called whenever {@link allowedCandidates} changes
    * @param triesMax the maximum number of attempts for a step that fails with a disk error
    */
-  constructor(initialContents: string, onChange: (allowedStates: AllowedStateRange) => void = () => {}, triesMax = 1) {
+  constructor(initialContents: string, onChange: (allowedCandidates: CandidateRange) => void = () => {}, triesMax = 1) {
     this.candidates = [initialContents];
     this.#onChange = onChange;
     this.#triesMax = triesMax;
-    onChange(this.allowedStates);
+    onChange(this.allowedCandidates);
   }
 
-  get allowedStates(): AllowedStateRange {
+  get allowedCandidates(): CandidateRange {
     return { from: this.#durableIndex, to: this.candidates.length - 1 };
   }
 
@@ -58,23 +58,23 @@ export class Oracle {
   addCandidate(contents: string): void {
     if (this.candidates.at(-1) === contents) return;
     this.candidates.push(contents);
-    this.#onChange(this.allowedStates);
+    this.#onChange(this.allowedCandidates);
   }
 
   /** Disallows the latest contents again, because their write was rejected and certainly had no effect. */
   dropCandidate(): void {
     if (this.candidates.length - 1 === this.#durableIndex) return;
     this.candidates.pop();
-    this.#onChange(this.allowedStates);
+    this.#onChange(this.allowedCandidates);
   }
 
   /** Marks the latest contents as durable, so that a restart must not find older ones. */
   markDurable(): void {
     this.#durableIndex = this.candidates.length - 1;
-    this.#onChange(this.allowedStates);
+    this.#onChange(this.allowedCandidates);
   }
 
-  allows(contents: string, { from, to }: AllowedStateRange = this.allowedStates): boolean {
+  allows(contents: string, { from, to }: CandidateRange = this.allowedCandidates): boolean {
     return this.candidates.slice(from, to + 1).includes(contents);
   }
 
@@ -92,12 +92,12 @@ export class Oracle {
 }
 
 /** Describes what is wrong with the recovered contents, or returns undefined if they are allowed. */
-export function checkContents(oracle: Oracle, allowedStates: AllowedStateRange, contents: string): string | undefined {
-  if (oracle.allows(contents, allowedStates)) return undefined;
+export function checkContents(oracle: Oracle, allowedCandidates: CandidateRange, contents: string): string | undefined {
+  if (oracle.allows(contents, allowedCandidates)) return undefined;
   const candidateIndex = oracle.candidates.lastIndexOf(contents);
   const excerpt = contents.length > 300 ? `${contents.slice(0, 300)}…` : contents;
   if (candidateIndex < 0) return `found contents that were never written: ${excerpt}`;
-  return candidateIndex < allowedStates.from
-    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${allowedStates.from} at least: ${excerpt}`
-    : `found state ${candidateIndex} before it was written`;
+  return candidateIndex < allowedCandidates.from
+    ? `lost an acknowledged write: found candidate ${candidateIndex}, expected ${allowedCandidates.from} or later: ${excerpt}`
+    : `found candidate ${candidateIndex} before it was written`;
 }

@@ -33,12 +33,12 @@ export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): v
 }
 
 /**
- * Recovers from a disk three times, with a worst-case power cut after the first recovery.
+ * Recovers from a disk three times. After the first recovery, a power cut discards all unsynced changes.
  *
  * @returns the recovered contents
  * @throws Violation if a recovery finds different contents, fails, or leaves files open
  */
-export function restart(scenario: Scenario, fs: CrashFileSystem): string {
+export function restartAndVerify(scenario: Scenario, fs: CrashFileSystem): string {
   const contents = recoverOnce(scenario, fs, 'a restart');
   const crashedFs = fs.crash(new Random(0), 'worst');
   const secondContents = recoverOnce(scenario, crashedFs, 'a second restart, after a power cut,');

@@ -1,4 +1,4 @@
-/** Writes test versions to an engine, and formats the contents of an engine as text for comparison. */
+/** Writes MVCC versions to a storage engine, and formats the contents of an engine as text for comparison. */
 import { crc32 } from '../../src/lib/crc32.ts';
 import { fromLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -11,7 +11,7 @@ function describeVersion({ key, revision, sub, created, version, lease, value }:
   return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
 }
 
-/** Formats the results of all reads at or above `compactedRevision`. */
+/** Formats the key-values at `compactedRevision`, the changes since that revision, and the current key-values. */
 export function formatReads(engine: VersionEngine, compactedRevision: number): string {
   const keyValues = Array.from(engine.scan(ALL_KEYS, Math.max(compactedRevision, 0)), describeVersion);
   const changes = Array.from(engine.changes(ALL_KEYS, compactedRevision, Number.MAX_SAFE_INTEGER), describeVersion);
@@ -31,12 +31,12 @@ export function formatContents(
   return `${JSON.stringify(checkpoint ?? 'nothing')} ${formatReads(store.engine, compactedRevision)}`;
 }
 
-/** Writes one round of random versions, whose revisions are above those of all earlier rounds. */
-export function writeRound(engine: VersionEngine, round: number, count = 12): void {
-  const random = new Random(`round ${round}`);
+/** Writes `count` random versions. A higher `batch` number gives higher revisions. */
+export function writeVersionBatch(engine: VersionEngine, batch: number, count = 12): void {
+  const random = new Random(`round ${batch}`);
   const liveKeys = new Map<string, { readonly created: number; readonly version: number }>();
   for (let i = 1; i <= count; i++) {
-    const revision = round * 1000 + i;
+    const revision = batch * 1000 + i;
     const key = `k${random.int(0, 8)}`;
     if (random.chance(0.2)) {
       liveKeys.delete(key);
