@@ -1,5 +1,5 @@
 /**
- * `npm run bench` measures durable writes through the JS client on three nodes with sync enabled. If etcd is on the PATH, it is
+ * `npm run bench` measures durable writes through the JS client on three nodes with fsync enabled. If etcd is on the PATH, it is
  * measured in the same run. The results are only printed, and never cause a failure.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Cluster, connect } from '../../src/index.ts';
-import { Etcd, readEtcdVersion } from './etcd.ts';
+import { EtcdCluster, readEtcdVersion } from './etcd.ts';
 import { KEY_BYTES, type Measurement, VALUE_BYTES, type WriteFunction, measure } from './measure.ts';
 
 const HELP = `Usage: npm run bench -- [options]
@@ -17,9 +17,9 @@ Measures durable writes through the JS client on three nodes.
 
   --seconds N     length of each measurement (default 5)
   --rounds N      measurements of each setting; the median is printed (default 3)
-  --warm N        seconds of load on each system before the first measurement (default 20): each thread compiles its own
-                  code, and is three times as slow at first
-  --in-flight L   comma-separated writes in flight (default 1,64,256,1024)
+  --warm N        seconds of load on each system before the first measurement (default 20): a new thread is three
+                  times as slow until the JIT compiler has optimized its code
+  --in-flight L   numbers of concurrent writes to measure, comma-separated (default 1,64,256,1024)
   --data DIR      where the logs go (default: the system's temporary directory)
   --soak SECONDS  instead, run full load for this long, and print the memory use every ten seconds
   --json          one JSON object instead of text
@@ -95,7 +95,7 @@ async function compareSystems(directory: string): Promise<void> {
   const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'oxide') });
   await cluster.leader();
   const client = cluster.client();
-  const etcd = version === undefined ? undefined : await Etcd.start(directory);
+  const etcd = version === undefined ? undefined : await EtcdCluster.start(directory);
   const systems = new Map<string, WriteFunction>([['oxide-kv', (key, value) => client.set(key, value)]]);
   const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
   if (etcdClient !== undefined) systems.set('etcd', (key, value) => etcdClient.set(key, value));
@@ -126,7 +126,7 @@ function printRows(rows: readonly ResultRow[]): void {
       `${Math.round(measured.writesPerSecond)}/s`.padStart(10),
       `p50 ${measured.p50Ms.toFixed(2)} ms`.padStart(14),
       `p99 ${measured.p99Ms.toFixed(2)} ms`.padStart(16),
-      `CPU ${measured.cpuMicrosPerWrite.toFixed(1)} µs a write`.padStart(24),
+      `CPU ${measured.cpuMicrosPerWrite.toFixed(1)} µs per write`.padStart(24),
     ];
     const ratio =
       oxideResult === undefined || system === 'oxide-kv'

@@ -15,15 +15,15 @@ Maintains test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
 
   --find              for each mutant that no entry catches, add the first seed that catches it
   --rare PROFILE      add the seeds of --seeds that reach the rarest code paths
-  --seeds LIST        with --rare (default 1..400); with --add: the seeds to add
-  --add PROFILE       add these seeds as they are
-  --broken NAME       with --add: the mutant to run them with
-  --showed TEXT       with --add: the bug that they revealed
+  --seeds LIST        the seeds to search with --rare (default 1..400), or to add with --add
+  --add PROFILE       add the seeds of --seeds without running them
+  --broken NAME       with --add: the mutant to run the seeds with
+  --showed TEXT       with --add: the bug that the seeds revealed
 `;
 
 const FILE = join('test', 'sim', 'fuzz', 'corpus.jsonl');
 const SEEDS_MAX = 1000;
-/** The maximum number of rare paths that are kept for one profile. */
+/** `--rare` adds seeds for at most this many code paths. */
 const RARE_PATHS_MAX = 8;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -87,7 +87,7 @@ function parseSeedList(text: string): readonly number[] {
   return ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, i) => from + i));
 }
 
-function addRarePaths(profile: ProfileName, seeds: readonly number[]): void {
+function addSeedsForRarePaths(profile: ProfileName, seeds: readonly number[]): void {
   const seedsByPath = new Map<string, number[]>();
   for (const seed of seeds)
     for (const path of simulate(profile, { seed }).report.paths)
@@ -105,7 +105,8 @@ function parseProfile(name: string): ProfileName {
 }
 
 if (values.find) replaceStaleEntries();
-else if (values.rare !== undefined) addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
+else if (values.rare !== undefined)
+  addSeedsForRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
 else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
   const mutantField = values.broken === undefined ? {} : { broken: values.broken };

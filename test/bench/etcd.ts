@@ -14,7 +14,7 @@ export function readEtcdVersion(): string | undefined {
   return status === 0 ? /^etcd Version: (\S+)/.exec(stdout)?.[1] : undefined;
 }
 
-export class Etcd {
+export class EtcdCluster {
   readonly #processes: readonly ChildProcess[];
   readonly #agent: Agent = new Agent({ keepAlive: true, maxSockets: 1024 });
   #leaderPort = CLIENT_PORT_BASE;
@@ -54,8 +54,8 @@ export class Etcd {
   }
 
   /** Starts three nodes and finds the leader. Rejects if the nodes do not elect a leader in time. */
-  static async start(directory: string): Promise<Etcd> {
-    const etcd = new Etcd(directory);
+  static async start(directory: string): Promise<EtcdCluster> {
+    const etcd = new EtcdCluster(directory);
     for (let i = 0; i < START_TRIES; i++) {
       if (await etcd.#findLeader()) return etcd;
       await sleep(100);

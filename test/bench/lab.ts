@@ -12,14 +12,14 @@ import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../d
 
 const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [options]
 
-Measures "oxide-kv lab" on the nodes in test/demo/lab. All three parts together take about a quarter of an hour.
+Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All three parts together take about a quarter of an hour.
 Exit code 1 when a line begins with WRONG.
 
-  bugs            each is found (or, if it is only a deviation, reported) with every seed, in a median of at most 5 s of processor time
-  solutions       each passes every run
-  mutants         each mutant of the reference solution fails, unless test/demo/lab/survivors.ts explains it
+  bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s
+  solutions       each correct solution must pass every run
+  mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
 
-  --only PATTERN  only the nodes whose names match this regular expression
+  --only PATTERN  only the implementations whose names match this regular expression
   --seeds N       seeds for each bug (default 5)
   --runs N        runs for each solution (default 20000)
 

@@ -9,8 +9,8 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { computeMemoryLimitMiB, measureDirectoryBytes } from './load-engine.ts';
-import { LoadKeys } from './load-keys.ts';
-import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
+import { KeyValueGenerator } from './load-keys.ts';
+import { type MemoryReport, ResidentMemorySampler } from './resident.ts';
 
 export interface ClusterLoadOptions {
   readonly engine: EngineKind;
@@ -29,7 +29,7 @@ export interface ClusterLoadOptions {
   readonly directory: string;
 }
 
-export interface ClusterLoadResult extends ResidentReport {
+export interface ClusterLoadResult extends MemoryReport {
   readonly putsPerSecond: number;
   readonly elections: number;
   readonly diskMiB: number;
@@ -37,11 +37,11 @@ export interface ClusterLoadResult extends ResidentReport {
   readonly restartMs: number;
   /** The recovery events that the nodes reported. */
   readonly recovery: readonly string[];
-  /** The resident memory that the process must not exceed. */
+  /** The limit for the resident memory of the process. */
   readonly boundMiB: number;
 }
 
-export interface RestartResult extends ResidentReport {
+export interface RestartResult extends MemoryReport {
   readonly dataMiB: number;
   readonly putsPerSecond: number;
   /** The time from restarting a follower until the follower is running. */
@@ -49,8 +49,8 @@ export interface RestartResult extends ResidentReport {
   /** The time from restarting a follower until the follower has applied all committed entries. */
   readonly nodeCurrentMs: number;
   /**
-   * A follower is down during a second round of puts. This is the time that it then needs to apply all entries that were
-   * committed before its restart.
+   * The time that a follower needs to apply all entries that were committed before its restart, after it was down while every key
+   * was written again.
    */
   readonly catchUpSeconds: number;
   /** The snapshot events of the catch-up. The list is empty if the follower caught up from the log. */
@@ -74,7 +74,7 @@ const NODES = 3;
 const THREAD_MIB = 120;
 const POLL_MS = 20;
 const CATCH_UP_MS_MAX = 600_000;
-/** How long the rate before the catch-up is measured. */
+/** The duration of the rate measurement before the catch-up. */
 const MEASURE_BEFORE_MS = 30_000;
 const WARM_UP_MS = 2_000;
 /**
@@ -84,7 +84,8 @@ const WARM_UP_MS = 2_000;
 const MEASURE_AFTER_MS_MAX = 180_000;
 
 /**
- * When the writers fall behind the offered rate, they send the overdue puts at once, but at most this many milliseconds' worth.
+ * When the writers fall behind the rate limit, they send the overdue puts at once. Puts that are overdue by more than this are
+ * not made up for.
  */
 const BACKLOG_MS_MAX = 1000;
 
@@ -94,7 +95,7 @@ const BACKLOG_MS_MAX = 1000;
  */
 class Writers {
   readonly #client: ClusterClient;
-  readonly #keys: LoadKeys;
+  readonly #keys: KeyValueGenerator;
   readonly #inFlight: number;
   #nextIndex = 0;
   #acknowledgedCount = 0;
@@ -103,7 +104,7 @@ class Writers {
   /** The time at which the next put is due. */
   #nextPutMs = 0;
 
-  constructor(client: ClusterClient, keys: LoadKeys, inFlight: number) {
+  constructor(client: ClusterClient, keys: KeyValueGenerator, inFlight: number) {
     this.#client = client;
     this.#keys = keys;
     this.#inFlight = inFlight;
@@ -151,12 +152,12 @@ export function computeClusterMemoryLimitMiB(engine: EngineKind, dataBytes: numb
   return NODES * (THREAD_MIB + computeMemoryLimitMiB(engine, dataBytes, keys));
 }
 
-/** Puts all keys, stops the cluster, and starts it again. `log` gets a line every ten seconds. */
+/** Puts all keys, stops the cluster, and starts it again. `log` is called with a progress line every ten seconds. */
 export async function loadCluster(
   options: ClusterLoadOptions,
   log: (line: string) => void,
 ): Promise<ClusterLoadResult> {
-  const keys = new LoadKeys(options.keys, options.valueBytes);
+  const keys = new KeyValueGenerator(options.keys, options.valueBytes);
   const settings = createSettings(options);
   const sampler = new ResidentMemorySampler(log);
   const { cluster, client } = await startCluster(settings);
@@ -192,11 +193,11 @@ export async function loadCluster(
 }
 
 /**
- * Puts all keys and times the restart of a follower. Then the follower is down while all keys are put a second time, and catches
- * up under load.
+ * Puts all keys and times the restart of a follower. Then it stops the follower, puts all keys again, and times how long the
+ * follower needs to catch up under load.
  */
 export async function timeRestarts(options: ClusterLoadOptions, log: (line: string) => void): Promise<RestartResult> {
-  const keys = new LoadKeys(options.keys, options.valueBytes);
+  const keys = new KeyValueGenerator(options.keys, options.valueBytes);
   const settings = createSettings(options);
   const { cluster, client, listEvents } = await startCluster(settings);
   const sampler = new ResidentMemorySampler(log);

@@ -10,8 +10,8 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import type { EngineKind, EngineStats } from '../../src/storage/version-engine.ts';
-import { LoadKeys } from './load-keys.ts';
-import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
+import { KeyValueGenerator } from './load-keys.ts';
+import { type MemoryReport, ResidentMemorySampler } from './resident.ts';
 
 export interface EngineLoadOptions {
   readonly engine: EngineKind;
@@ -20,24 +20,24 @@ export interface EngineLoadOptions {
   readonly directory: string;
 }
 
-export interface EngineLoadResult extends ResidentReport {
+export interface EngineLoadResult extends MemoryReport {
   readonly putsPerSecond: number;
   readonly putsPerCpuSecond: number;
   /** The total size of all files at the end. */
   readonly diskMiB: number;
   /** The time from opening the engine until the first key has been read. */
   readonly openMs: number;
-  /** The resident memory that the process must not exceed. */
+  /** The limit for the resident memory of the process. */
   readonly boundMiB: number;
   readonly stats: EngineStats;
 }
 
 const BATCH_KEYS = 1000;
 /**
- * A checkpoint is written in slices. One slice writes fewer versions than one batch of puts adds, so the checkpoint needs this
- * many slices per batch to keep up.
+ * A checkpoint is written incrementally. One step writes fewer versions than one batch of puts adds, so the checkpoint needs this
+ * many steps per batch to keep up.
  */
-const SLICES_PER_BATCH = 4;
+const CHECKPOINT_STEPS_PER_BATCH = 4;
 
 /** The memory for Node.js itself, its compiled code, and garbage that has not been collected yet. */
 const PROCESS_MIB = 160;
@@ -61,10 +61,10 @@ export function computeMemoryLimitMiB(engine: EngineKind, dataBytes: number, key
   return Math.round(PROCESS_MIB + memtablesMiB + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
 }
 
-/** Puts all keys, makes them durable, and opens the directory again. `log` gets a line every ten seconds. */
+/** Puts all keys, makes them durable, and reopens the engine. `log` is called with a progress line every ten seconds. */
 export function loadEngine(options: EngineLoadOptions, log: (line: string) => void): EngineLoadResult {
   const { engine, directory, valueBytes } = options;
-  const keys = new LoadKeys(options.keys, valueBytes);
+  const keys = new KeyValueGenerator(options.keys, valueBytes);
   mkdirSync(directory, { recursive: true });
   const store = openStore(engine, directory);
   const sampler = new ResidentMemorySampler(log);
@@ -81,11 +81,11 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
   checkpointer.finish(keys.count);
   const seconds = (performance.now() - startedMs) / 1000;
   const { user, system } = process.cpuUsage(cpuAtStart);
-  while (store.engine.doBackgroundWork()) sampler.sample(() => 'compacting the rest');
+  while (store.engine.doBackgroundWork()) sampler.sample(() => 'finishing compactions');
   const { stats } = store.engine;
   store.close();
   const openMs = measureOpenMs(engine, directory, keys);
-  sampler.sample(() => 'open again');
+  sampler.sample(() => 'reopened');
   return {
     putsPerSecond: Math.round(keys.count / seconds),
     putsPerCpuSecond: Math.round((keys.count / (user + system)) * 1e6),
@@ -97,7 +97,7 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
   };
 }
 
-/** Writes a checkpoint, in slices, whenever one is due. */
+/** Writes a checkpoint incrementally whenever one is due. */
 class Checkpointer {
   readonly #store: CheckpointStore;
   #writer: CheckpointWriter | undefined;
@@ -110,10 +110,10 @@ class Checkpointer {
   advance(index: number): void {
     const store = this.#store;
     if (store.isCheckpointDue) this.#writer ??= store.beginCheckpoint({ index, term: 1 }, []);
-    for (let i = 0; i < SLICES_PER_BATCH && this.#writer !== undefined; i++) {
+    for (let i = 0; i < CHECKPOINT_STEPS_PER_BATCH && this.#writer !== undefined; i++) {
       if (this.#writer.advance()) this.#writer = undefined;
     }
-    // Like a real node, accept no more writes until background work has relieved the engine's write pressure.
+    // Like a real node, stall writes until compactions have brought the engine's backlog below its limit.
     while (this.#writer === undefined && store.engine.pressurePercent >= 100 && store.engine.doBackgroundWork());
   }
 
@@ -134,7 +134,7 @@ function openStore(engine: EngineKind, directory: string): CheckpointStore {
     : new MemoryStore({ fs, directory });
 }
 
-function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
+function putOne(store: CheckpointStore, keys: KeyValueGenerator, i: number): void {
   const revision = i + 1;
   const key = keys.key(i).toString('latin1');
   const value = keys.value(i).toString('latin1');
@@ -142,7 +142,7 @@ function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
 }
 
 /** Measures the time to open the engine and read a key. Throws if the key has the wrong value. */
-function measureOpenMs(engine: EngineKind, directory: string, keys: LoadKeys): number {
+function measureOpenMs(engine: EngineKind, directory: string, keys: KeyValueGenerator): number {
   const startedMs = performance.now();
   const store = openStore(engine, directory);
   const lastIndex = keys.count - 1;

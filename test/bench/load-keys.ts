@@ -9,7 +9,7 @@ const VALUE_POOL_BYTES = 2 ** 20;
  */
 const STRIDE = 611_953;
 
-export class LoadKeys {
+export class KeyValueGenerator {
   readonly count: number;
   /** The size of a key together with its value. */
   readonly entryBytes: number;

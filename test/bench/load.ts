@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import { describeMachine, printResult, printProgress, readArguments } from '../live/report.ts';
 import { loadCluster, timeRestarts } from './load-cluster.ts';
 import { loadEngine } from './load-engine.ts';
-import type { ResidentReport } from './resident.ts';
+import type { MemoryReport } from './resident.ts';
 
 const DESCRIPTION = `Puts many keys of 16 bytes, and reports the speed and the memory use of the process.
-  --what engine   through an engine alone, which is then opened again
-  --what cluster  through three nodes on threads, which are then all started again
-  --what restart  through three nodes; then one is restarted, and one that was down during a second round of puts
-                  catches up under load
-Exit code 1 when the process used more memory than its bound.`;
+  --what engine   writes directly to a storage engine, and then reopens it
+  --what cluster  writes to a cluster of three nodes, and then restarts the cluster
+  --what restart  writes to a cluster of three nodes, and then times how long a follower needs to restart,
+                  and to catch up under load after it has missed many writes
+Exit code 1 when the process used more memory than the limit computed for this amount of data.`;
 
 const args = readArguments('load', DESCRIPTION, {
   what: { help: 'engine, cluster or restart', value: 'engine' },
@@ -56,9 +56,9 @@ try {
   rmSync(directory, { recursive: true, force: true });
 }
 
-function report(result: ResidentReport & { readonly boundMiB: number }): void {
+function report(result: MemoryReport & { readonly boundMiB: number }): void {
   printResult({ machine: describeMachine(), settings, ...result }, args.json);
   if (result.residentMiBMax <= result.boundMiB) return;
-  printProgress(`The process had ${result.residentMiBMax} MiB, more than ${result.boundMiB}`);
+  printProgress(`The process used ${result.residentMiBMax} MiB, more than the limit of ${result.boundMiB}`);
   process.exitCode = 1;
 }

@@ -1,6 +1,7 @@
 /**
- * Checks that the simulator catches each mutant. A mutant breaks a rule of Raft or a safety hook of a node, and simulated seeds
- * run until a check fails. If the simulator missed a mutant, a simulation that passes would prove nothing.
+ * Checks that the simulator catches each mutant. A mutant is a deliberate bug in the Raft core or in the node code around it
+ * (src/node/safety-hooks.ts). Simulations run with one seed after another until a check fails. If the simulator missed a mutant,
+ * a simulation that passes would prove nothing.
  */
 import { cpus } from 'node:os';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
@@ -18,9 +19,7 @@ export interface CaughtMutant {
   readonly script: readonly string[];
 }
 
-/**
- * The best profiles for mutants that the default profiles catch slowly. These profiles generate the necessary faults most often.
- */
+/** The default profiles take long to catch these mutants. The listed profiles generate the necessary faults more often. */
 const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
   ['accepts-a-wiped-member', ['full', 'disk']],
@@ -34,18 +33,18 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
   ['directory-without-sync', ['log']],
 ]);
 /**
- * The default profiles. A mutant of a Raft rule is usually caught by `core`, but some need the other profiles. A mutant of a
- * safety hook needs a profile that simulates whole nodes.
+ * The default profiles. A mutant of the Raft core is usually caught by `core`, but some need the other profiles. A mutant of the
+ * node code needs a profile that simulates whole nodes.
  */
-const RULE_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
-const HOOK_PROFILES: readonly ProfileName[] = ['disk', 'full'];
+const RAFT_MUTANT_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
+const NODE_MUTANT_PROFILES: readonly ProfileName[] = ['disk', 'full'];
 /** The maximum number of runs that are spent on shrinking one script. */
 const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, nodes: 12 };
 
 /** Returns the profiles in which to search for a mutant, in order. */
 export function chooseProfiles(name: string): readonly ProfileName[] {
-  const isSafetyHook = SAFETY_HOOK_MUTANTS.some((mutant) => mutant.name === name);
-  return PROFILES_BY_MUTANT.get(name) ?? (isSafetyHook ? HOOK_PROFILES : RULE_PROFILES);
+  const isNodeMutant = SAFETY_HOOK_MUTANTS.some((mutant) => mutant.name === name);
+  return PROFILES_BY_MUTANT.get(name) ?? (isNodeMutant ? NODE_MUTANT_PROFILES : RAFT_MUTANT_PROFILES);
 }
 
 /** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
@@ -89,9 +88,9 @@ export function searchMutants(
   print: (line: string) => void,
 ): SearchResult {
   const machine = `${cpus()[0]?.model ?? 'unknown'}, node ${process.version}`;
-  print(`One thread of ${machine}; at most ${budgetSeconds} CPU-seconds a profile`);
+  print(`One thread of ${machine}; at most ${budgetSeconds} CPU-seconds per profile`);
   print(
-    `${'broken'.padEnd(33)} ${'profile'.padEnd(10)} ${'seeds'.padStart(6)} ${'CPU-s'.padStart(8)}  ${'caught by'.padEnd(28)} shortest script found`,
+    `${'mutant'.padEnd(33)} ${'profile'.padEnd(10)} ${'seeds'.padStart(6)} ${'CPU-s'.padStart(8)}  ${'caught by'.padEnd(28)} shortest script found`,
   );
   const caught: CaughtMutant[] = [];
   for (const name of names) {

@@ -5,7 +5,7 @@ import { searchMutants } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
 
-Breaks every rule of Raft and every safety hook of a node in turn, and runs simulated seeds until the checker notices.
+Enables each mutant (a deliberate bug in Raft or in a node) in turn, and runs simulations until a check fails.
 Exit code 1 if a mutant is not caught.
 
   --only NAMES    only these mutants, comma-separated; see "oxide-kv sim --broken list"

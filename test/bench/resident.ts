@@ -3,7 +3,7 @@ import { setInterval } from 'node:timers';
 
 const MEBIBYTE = 2 ** 20;
 
-export interface ResidentReport {
+export interface MemoryReport {
   readonly residentMiBMax: number;
   /** The resident memory over time, with one sample every ten seconds. */
   readonly residentMiB: readonly number[];
@@ -48,7 +48,7 @@ export class ResidentMemorySampler {
     clearInterval(this.#timer);
   }
 
-  get report(): ResidentReport {
+  get report(): MemoryReport {
     return { residentMiBMax: this.#peakMiB, residentMiB: this.#samples };
   }
 }

@@ -54,7 +54,7 @@ async function compare(versions: readonly string[]): Promise<boolean> {
     process.stdout.write(`${name}: ${hashesByBinary.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`);
   const seedCounts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
   process.stdout.write(
-    `${runNames.length - mismatches.length} of ${runNames.length} seeds, each run twice, equal on ${names.join(' and ')} (${seedCounts})\n`,
+    `${runNames.length - mismatches.length} of ${runNames.length} seeds, each run twice, have equal hashes on ${names.join(' and ')} (${seedCounts})\n`,
   );
   return mismatches.length === 0;
 }

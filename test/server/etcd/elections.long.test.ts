@@ -11,7 +11,7 @@ import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { Etcd } from '../../bench/etcd.ts';
+import { EtcdCluster } from '../../bench/etcd.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -93,7 +93,7 @@ test('only one client at a time holds a lock, even if the clients use different 
 
 test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-etcd-'));
-  const etcd = await Etcd.start(folder);
+  const etcd = await EtcdCluster.start(folder);
   const client = new GrpcClient(etcd.port);
   try {
     for (const name of ['locks', 'elections']) {
