@@ -1,4 +1,4 @@
-/** Tests the parsing of addresses, and that all nodes of a cluster assign the same ids. */
+/** Tests the parsing of addresses, and that all nodes of a cluster derive the same node ids from their addresses. */
 import { describe, expect, test } from 'vitest';
 import { assignIds, checkListenHosts, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
 import { UsageError } from '../../src/cli/failure.ts';
@@ -8,14 +8,14 @@ describe('parseAddress()', () => {
   test.each(['127.0.0.1:9001', 'localhost:1', 'node-1.example:65535', '[::1]:9001', '[fe80::1%eth0]:1'])(
     'parses %s and formats it again',
     (text) => {
-      expect(formatAddress(parseAddress(text, 'It'))).toBe(text);
+      expect(formatAddress(parseAddress(text, 'The address'))).toBe(text);
     },
   );
 
   test.each(['', '9001', ':9001', 'host:', 'host:0', 'host:65536', 'host:9001x', '::1:9001', 'a b:1', 'http://a:1'])(
     'rejects "%s"',
     (text) => {
-      expect(() => parseAddress(text, 'It')).toThrow(`It is "${text}", expected HOST:PORT`);
+      expect(() => parseAddress(text, 'The address')).toThrow(`The address is "${text}", expected HOST:PORT`);
     },
   );
 });
@@ -51,7 +51,7 @@ function assignIdsOnEachNode(addresses: readonly string[]): Map<string, number>[
 }
 
 describe('assignIds()', () => {
-  test('gives the same ids on every node, by host and numeric port', () => {
+  test('assigns the same ids on every node, in order of host and then numeric port', () => {
     const addresses = ['127.0.0.1:10000', '127.0.0.1:8001', '127.0.0.1:9', '10.0.0.1:8001', '127.0.0.1:8010'];
     const expected = new Map([
       ['10.0.0.1:8001', 1],
@@ -96,7 +96,7 @@ describe('assignIds()', () => {
 
   test.each([
     {
-      problem: 'a peer twice',
+      problem: 'a duplicate peer address',
       own: 'a:1',
       peers: ['b:1', 'b:1'],
       id: undefined,
@@ -117,13 +117,13 @@ describe('assignIds()', () => {
       message: /does not distinguish this node/,
     },
     { problem: 'an id above the number of nodes', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
-    { problem: 'an id twice', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
+    { problem: 'a duplicate id', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
     {
       problem: 'an --id that differs from the id in the peer list',
       own: 'a:1',
       peers: ['1=a:1', '2=b:1'],
       id: 3,
-      message: /--id is 3, but the peers give a:1 id 1/,
+      message: /--id is 3, but --peers lists a:1 with id 1/,
     },
     { problem: 'id 0', own: 'a:1', peers: ['0=b:1'], id: 1, message: /expected 1 or more/ },
     { problem: 'ids for only some peers', own: 'a:1', peers: ['2=b:1', 'c:1'], id: 1, message: /has no id/ },

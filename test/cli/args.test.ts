@@ -38,11 +38,11 @@ describe('readArgs()', () => {
     { argv: ['k', '--peers', 'a', 'b'], positionals: ['k'] },
     { argv: ['--peers', 'a', 'b', '--json', 'k'], positionals: ['k'] },
     { argv: ['--peers=a', '--', 'k'], positionals: ['k'] },
-  ])('finds the arguments of $argv', ({ argv, positionals }) => {
+  ])('finds the positional arguments in $argv', ({ argv, positionals }) => {
     expect(readArgs(SYNTAX, argv).positionals).toEqual(positionals);
   });
 
-  test('collects lists from repetition, commas and following arguments', () => {
+  test('collects list values from repeated options, comma-separated values and space-separated values', () => {
     const args = readArgs(SYNTAX, ['k', '-e', 'a,b', '--endpoint=c', '--peers', 'x', 'y,z', '--peers', 'w']);
     expect(args.list('endpoint')).toEqual(['a', 'b', 'c']);
     expect(args.list('peers')).toEqual(['x', 'y', 'z', 'w']);
@@ -57,7 +57,7 @@ describe('readArgs()', () => {
     expect(readArgs(SYNTAX, ['k', '--timeout', '1', '--timeout', '2']).text('timeout')).toBe('2');
   });
 
-  test('reports which switches were given', () => {
+  test('reports which boolean flags were given', () => {
     const args = readArgs(SYNTAX, ['k', '-j']);
     expect([args.has('json'), args.has('no-forward')]).toEqual([true, false]);
   });
@@ -123,10 +123,10 @@ test('hasHelpFlag() finds --help anywhere before "--"', () => {
   expect(hasHelpFlag(['set', '--', '--help'])).toBe(false);
 });
 
-test('splitList() drops blanks', () => {
+test('splitList() trims items and drops empty ones', () => {
   expect(splitList([' a, b', '', ',c,'])).toEqual(['a', 'b', 'c']);
 });
 
-test('formatUsage() names the arguments', () => {
+test('formatUsage() lists the positional arguments', () => {
   expect(formatUsage(SYNTAX)).toBe('oxide-kv get KEY [VALUE] [options]');
 });

@@ -35,10 +35,13 @@ const STALE_READ_HISTORY = parseHistoryScript(
   '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
 );
 
-/** This history has many concurrent swaps with repeated values, and a wrong response at the end. */
+/**
+ * This history is slow to check. It has many concurrent compare-and-swap operations with repeated values, and a wrong read at the
+ * end.
+ */
 const HARD_HISTORY = parseHistoryScript(
   [
-    ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} done 0-100`),
+    ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} swapped 0-100`),
     ...Array.from({ length: 5 }, (_, i) => `${40 + i} set k v${i} 0-100`),
     '50 get k v1 200-201',
     '50 get k v2 202-203',
@@ -50,7 +53,7 @@ describe('oxide-kv check', () => {
     const history = parseHistoryScript('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
     expect(await runCheck(history)).toEqual({
       code: 0,
-      out: 'Linearizable: 4 operations, of which 1 failed and 1 are unknown\n',
+      out: 'Linearizable: 4 operations, of which 1 failed and 1 had an unknown outcome\n',
       err: '',
     });
     expect((await runCheck(parseHistoryScript('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
@@ -70,7 +73,7 @@ describe('oxide-kv check', () => {
         '  #1  0.000 ms to 1.500 ms    process 1   set "k" to "a"',
         '  #2  2.000 ms to 3.000 ms    process 1   set "k" to "b"',
         '  #3  13.000 ms to 14.000 ms  process 12  get "k" saw "a"',
-        'No order fits. The longest is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
+        'No order fits. The longest valid prefix is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
         '',
       ].join('\n'),
       err: '',
@@ -84,7 +87,7 @@ describe('oxide-kv check', () => {
       result: 'violation',
       operations: 3,
       keys: ['k'],
-      reason: 'No order fits. The longest is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
+      reason: 'No order fits. The longest valid prefix is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
       explanation: formatHistory(STALE_READ_HISTORY)
         .trimEnd()
         .split('\n')
@@ -95,7 +98,7 @@ describe('oxide-kv check', () => {
     });
   });
 
-  test('sanitizes keys and values', async () => {
+  test('does not print control characters from keys and values', async () => {
     const history: readonly Operation[] = [
       {
         process: 1,

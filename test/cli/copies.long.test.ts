@@ -1,6 +1,6 @@
 /**
- * Tests copied data directories with real processes. First a node runs on a copy while the original node is still running. Then
- * an outdated copy replaces the original directory, twice.
+ * Tests copied data directories with real processes. First, a second process starts on a copy while the original node is still
+ * running. Then the node is restarted from the outdated copy, once before and once after its peers have recorded a later restart.
  */
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,8 +19,8 @@ afterAll(() => {
 });
 
 /**
- * Starts node `id` of three. If `addressId` differs from `id`, the node listens at the addresses of node `addressId` and runs on
- * the copied data directory.
+ * Starts node `id` of a three-node cluster. If `addressId` differs from `id`, the node listens at the addresses of node
+ * `addressId` and uses the copied data directory.
  */
 function startNode(basePort: number, id: number, addressId = id): CliProcess {
   const getAddress = (node: number): string => `127.0.0.1:${basePort + 2 * node}`;
@@ -51,11 +51,11 @@ function copyDirectory(from: string, to: string): void {
   });
 }
 
-test('a copy is rejected while its original runs, an outdated copy is rejected or catches up, and the cluster keeps serving', async () => {
+test('the cluster rejects a duplicate node, either repairs or rejects a node with an outdated data directory, and keeps serving', async () => {
   const basePort = await findFreePorts(10);
   const endpoints = [1, 2, 3].map((node) => `127.0.0.1:${basePort + 2 * node + 1}`);
   const [first, second, third] = [startNode(basePort, 1), startNode(basePort, 2), startNode(basePort, 3)];
-  await Promise.all([first, second, third].map((node) => node.waitForOutput(/Ctrl-C stops/)));
+  await Promise.all([first, second, third].map((node) => node.waitForOutput(/Press Ctrl-C to stop/)));
   const client = await connect(endpoints);
   const writeKeys = async (name: string): Promise<void> => {
     for (let i = 0; i < 8; i++) await client.set(`${name}${i}`, name);
@@ -65,15 +65,15 @@ test('a copy is rejected while its original runs, an outdated copy is rejected o
   await writeKeys('b');
 
   const duplicateNode = startNode(basePort, 2, 4);
-  await duplicateNode.waitForOutput(/n2 is refused by n1: n2 runs twice: stop the one on a copy/);
+  await duplicateNode.waitForOutput(/n2 is refused by n1: n2 is used by two processes\. Stop the one that has a copy/);
   await first.waitForOutput(/refuses a second n2/);
   const startedMs = performance.now();
   await writeKeys('c');
   expect(performance.now() - startedMs).toBeLessThan(5000);
   await duplicateNode.stop('SIGKILL');
 
-  // Make n3 the leader and write more keys. When n2 returns on the outdated copy, n3 knows that n2 had acknowledged entries that
-  // the copy lacks.
+  // Make n3 the leader and write more keys. When n2 restarts from the outdated copy, n3 knows that n2 had acknowledged entries
+  // that the copy lacks.
   expect(await runCli(['transfer', '3', '-e', endpoints.join()])).toMatchObject({ exitStatus: 0 });
   await writeKeys('c');
   await second.stop('SIGKILL');
@@ -83,14 +83,16 @@ test('a copy is rejected while its original runs, an outdated copy is rejected o
   await nodeWithLostEntries.waitForOutput(/votes again: the lost entries are restored/);
   await nodeWithLostEntries.stop('SIGTERM');
 
-  // Every node that has seen n2 restart can tell that this copy is older.
+  // Restart n2 normally. Its peers record this restart, so from now on they recognize the copy as outdated and reject it.
   const restartedNode = startNode(basePort, 2);
   await restartedNode.waitForOutput(/starts with term/);
   await writeKeys('d');
   await restartedNode.stop('SIGTERM');
   copyDirectory('copy', 'n2');
   const outdatedNode = startNode(basePort, 2);
-  await outdatedNode.waitForOutput(/is refused by n1: n2 runs on an old copy of its data directory, or twice/);
+  await outdatedNode.waitForOutput(
+    /is refused by n1: n2 runs on an old copy of its data directory, or two processes use its id/,
+  );
   await writeKeys('e');
   const status = await runCli(['status', '-e', endpoints.join()]);
   expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);

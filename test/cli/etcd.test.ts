@@ -1,4 +1,6 @@
-/** Tests `oxide-etcd` in this process, with etcd's command line and the ways in which public test fixtures start etcd. */
+/**
+ * Tests `oxide-etcd` in this process. It must accept etcd's flags, as the test suites of other projects use them to start etcd.
+ */
 import { once } from 'node:events';
 import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import * as http from 'node:http';
@@ -22,11 +24,11 @@ const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Starts a server that runs until the end of the test, and waits until it logs that it is ready. */
-async function startServer(line: string, env: Record<string, string> = {}): Promise<FakeContext> {
+async function startServer(commandLine: string, env: Record<string, string> = {}): Promise<FakeContext> {
   const context = createFakeContext({ env });
   const signals = new EventTarget();
   const stopped = once(signals, 'stop').then(() => undefined);
-  const exitCode = run(line.split(/\s+/), {
+  const exitCode = run(commandLine.split(/\s+/), {
     ...context,
     watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
   });
@@ -185,7 +187,7 @@ describe('a server', () => {
     expect([readFileSync(log, 'utf8'), errSink.text]).toEqual([outSink.text, '']);
   });
 
-  test('notifies watches of their progress at the given interval, on a clock that starts stopped', async () => {
+  test('sends progress notifications to watches at the given interval, with virtual time that advances only on request', async () => {
     const { errSink } = await startServer(
       '--listen-client-urls http://127.0.0.1:0 --experimental-watch-progress-notify-interval=5s --time stopped',
     );
@@ -200,11 +202,11 @@ describe('a server', () => {
     await send(`${url}/do`, {}, 'run 16s');
     await send(`${url}/v3/kv/put`, {}, '{"key":"YQ=="}');
     await expect.poll(() => responseText).toContain('"events"');
-    // The responses are the creation of the watch, three notifications, and the event.
+    // The stream holds one response for the creation of the watch, three progress notifications, and one event.
     expect(responseText.match(/"result"/g)).toHaveLength(1 + 3 + 1);
   });
 
-  test('replaces a stale socket file, but not a socket that is in use or a regular file', async () => {
+  test('replaces a stale socket file, but leaves a live socket and a regular file alone', async () => {
     const [socketPath, otherPath] = [join(folder, 'etcd.sock'), join(folder, 'other')];
     const deadServer = createServer();
     await listenOn(deadServer, { host: otherPath, port: 0 });

@@ -1,4 +1,4 @@
-/** Tests the lines of a server's log. */
+/** Tests how a server formats the lines of its console log. */
 import { expect, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { printWarnings } from '../../src/cli/event-line.ts';

@@ -91,7 +91,7 @@ describe('oxide-kv export and import', () => {
     expect(await scanKeyValues('trip/')).toEqual(storedKeyValues);
   });
 
-  test('many keys and large values are transferred in batches and pages', async () => {
+  test('many keys and large values are imported in batches and exported in pages', async () => {
     const largeValue = 'x'.repeat(700_000);
     const lines = Array.from({ length: 1000 }, (_, i) => JSON.stringify({ key: `many/${i}`, value: `v${i}` }));
     for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
@@ -103,7 +103,7 @@ describe('oxide-kv export and import', () => {
     expect(out.trimEnd().split('\n')).toEqual(lines.toSorted());
   });
 
-  test('an export is consistent despite concurrent writes', async () => {
+  test('a paginated scan, which export uses, sees a single revision despite concurrent writes', async () => {
     const value = 'y'.repeat(600_000);
     for (let i = 0; i < 4; i++) {
       await client.set(`moment/${i}`, value);
@@ -120,10 +120,10 @@ describe('oxide-kv export and import', () => {
     expect(scannedLines).toEqual([0, 1, 2, 3].map((i) => `moment/${i} ${value.length}`));
   });
 
-  test('keys keep their remaining time to live, also when read from the disk of a node', async () => {
+  test('keys keep their remaining time to live in the output of export, scan and inspect, and expire after an import', async () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
-    await client.set('later', '1'); // The log entry of this write carries the commit index that covers the earlier writes, so `inspect` finds them committed on disk.
+    await client.set('later', '1'); // This write also persists the commit index, so `inspect` sees the earlier writes as committed.
     const [remainingTtlMs, absentTtlMs] = parseTtls((await runCommand(['export', '-', '--prefix', 'time/'])).out);
     expect(remainingTtlMs).toBeGreaterThan(30_000);
     expect(remainingTtlMs).toBeLessThanOrEqual(60_000);
@@ -155,9 +155,9 @@ describe('oxide-kv export and import', () => {
     expect(code).toBe(1);
     expect(err).toBe(
       'oxide-kv: Cannot import, nothing was set: line 2: "value" is missing; line 3: it is not JSON; ' +
-        'line 4: "value" and "valueBase64" are both there; line 5: "keyBase64" is not base64; ' +
+        'line 4: "value" and "valueBase64" cannot both be present; line 5: "keyBase64" is not base64; ' +
         'line 6: field "extra" is unknown; line 7: it is not a JSON object; ' +
-        'line 8: "key" is not well-formed text; line 9: "key" has 65537 bytes, at most 65536; ' +
+        'line 8: "key" is not well-formed text; line 9: "key" has 65537 bytes, expected at most 65536; ' +
         'line 10: "ttlMs" is not a time to live in milliseconds\n',
     );
     expect(await scanKeyValues('bad/')).toEqual([]);
@@ -172,7 +172,7 @@ describe('oxide-kv export and import', () => {
     expect(longLineResult.err).toContain('line 2: it is longer than 16777216 bytes');
   });
 
-  test('reads a pipe only once, and writes into a pipe directly', async () => {
+  test('import reads a named pipe only once, and export and snapshot save write to one without a temporary file', async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
     const lines = '{"key":"pipe/a","value":"1"}\n{"key":"pipe/b","value":"2"}\n';
@@ -191,6 +191,7 @@ describe('oxide-kv export and import', () => {
     expect([emptyExport.code, emptyText]).toEqual([0, '']);
     const [saved, snapshot] = await Promise.all([runCommand(['snapshot', 'save', pipe]), readFile(pipe)]);
     expect(saved).toMatchObject({ code: 0, err: '' });
+    // A backup consists of 4096-byte pages and a 32-byte SHA-256 checksum.
     expect(snapshot.length % 4096).toBe(32);
     expect(lstatSync(pipe).isFIFO()).toBe(true);
     expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
@@ -224,24 +225,25 @@ describe('oxide-kv export and import', () => {
     expect(lstatSync(file).mode & 0o777).toBe(0o640);
   });
 
-  test('two concurrent exports each write a complete file, and leave nothing else behind', async () => {
+  test('two concurrent exports to one path both succeed, and leave no temporary files behind', async () => {
     const outputFolder = join(folder, 'own');
     mkdirSync(outputFolder);
     const results = await Promise.all([1, 2].map(() => runCommand(['export', join(outputFolder, 'a')])));
     expect(results.map(({ code }) => code)).toEqual([0, 0]);
-    // An export that fails, because a directory has the name of its file, leaves nothing behind either.
+    // This export fails because its target is a directory. It must not leave a temporary file behind either.
     mkdirSync(join(outputFolder, 'b'));
     expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(1);
     expect(readdirSync(outputFolder)).toEqual(['a', 'b']);
   });
 
-  test('an incomplete file is removed when the process exits', async () => {
+  test('a partially written output file is removed when the process exits', async () => {
     const context = createFakeContext({});
     const outputFolder = join(folder, 'ended');
     mkdirSync(outputFolder);
     const file = openOutput(join(outputFolder, 'a'), context, context.watchSignals());
     await file.write('half');
     expect(readdirSync(outputFolder)).toHaveLength(1);
+    // Simulate the exit by calling the listener that `openOutput()` has registered.
     process.listeners('exit').at(-1)?.(0);
     expect(readdirSync(outputFolder)).toEqual([]);
     file.abort();

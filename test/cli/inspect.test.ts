@@ -35,7 +35,7 @@ describe('oxide-kv inspect', () => {
       code: 0,
       out: [
         `Data directory ${path}`,
-        '  owner       node 1 of cluster "test", incarnation first-life',
+        '  owner       node 1 of cluster "test", incarnation directory1',
         '  format      3, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
@@ -96,7 +96,7 @@ describe('oxide-kv inspect', () => {
     });
   });
 
-  test('reports that a process is using the directory, and treats incomplete bytes at the end of the log as a write in progress', async () => {
+  test('reports that a process is using the directory, and treats a partial last record as a write in progress', async () => {
     const path = createDirectory('used');
     writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
     const lock = await DirectoryLock.take(path);
@@ -181,7 +181,7 @@ test('inspect --keys prints the key-values of one node as JSON lines', async () 
     code: 1,
     out: '{"key":"color","value":"blue"}\n',
     err: expect.stringMatching(
-      /^As of index 14, .*\nLater writes are missing, the log is damaged: wal\/000001\.wal: offset 1343: /,
+      /^As of index 14, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset 1343: /,
     ),
   });
 });

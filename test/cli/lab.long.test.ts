@@ -1,4 +1,4 @@
-/** Tests the skeleton and the exit codes of `oxide-kv lab`, and that it reruns its checks when a file is saved. */
+/** Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is saved. */
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,8 +8,10 @@ import { SaveWatcher } from '../../src/cli/save-watcher.ts';
 import { SKELETON } from '../../src/demo/lab/skeleton.ts';
 import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
-/** Returns the path of a `raft.ts` in a folder that exists until the test ends. */
-function createNodeFile(source?: string): string {
+/**
+ * Returns the path of a student's `raft.ts` in a folder that exists until the test ends. Writes the file if `source` is given.
+ */
+function createStudentFile(source?: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const path = join(folder, 'raft.ts');
@@ -32,8 +34,8 @@ function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise
   return { ...context, interrupt };
 }
 
-test('init writes the skeleton, and never replaces a file', async () => {
-  const path = createNodeFile();
+test('init writes the starter file, and never overwrites an existing file', async () => {
+  const path = createStudentFile();
   expect(await runInProcess(['lab', path])).toMatchObject({
     code: 64,
     err: expect.stringContaining('lab init'),
@@ -48,16 +50,16 @@ test('init writes the skeleton, and never replaces a file', async () => {
   expect(readFileSync(path, 'utf8')).toBe('my work');
 });
 
-test('--json checks once with the given seed, also in a terminal', async () => {
-  const { code, out, err } = await runInProcess(['lab', createNodeFile(SKELETON), '--json', '--seed', '7'], {
+test('--json runs the checks once with the given seed, and does not watch the file even in a terminal', async () => {
+  const { code, out, err } = await runInProcess(['lab', createStudentFile(SKELETON), '--json', '--seed', '7'], {
     isTty: true,
   });
   expect({ code, err }).toEqual({ code: 1, err: '' });
   expect(JSON.parse(out)).toMatchObject({ ok: false, seed: 7, outcome: { failure: { stage: 1 } } });
 });
 
-test('NO_COLOR removes the colours, and the report is printed even if the page cannot be written', async () => {
-  const path = createNodeFile(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
+test('NO_COLOR removes the colours, and the report is printed even if the HTML page for the failure cannot be written', async () => {
+  const path = createStudentFile(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
   mkdirSync(path.replace(/ts$/, 'failure.html'));
   const { code, out, err } = await runInProcess(['lab', path, '--once'], {
     isTty: true,
@@ -70,7 +72,7 @@ test('NO_COLOR removes the colours, and the report is printed even if the page c
 });
 
 test('saving a file cancels the running check, and imported files are watched even if they do not exist yet', async () => {
-  const path = createNodeFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
+  const path = createStudentFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
   const lab = startLab([path]);
   const waitFor = (text: string): Promise<void> =>
     expect.poll(() => lab.outSink.text + lab.errSink.text, { timeout: 20_000 }).toContain(text);
@@ -84,19 +86,19 @@ test('saving a file cancels the running check, and imported files are watched ev
   expect(await lab.interrupt()).toBe(0);
 });
 
-test('Ctrl-C ends a single check with 130', async () => {
-  const lab = startLab([createNodeFile(SKELETON), '--once']);
+test('Ctrl-C during a check with --once exits with 130', async () => {
+  const lab = startLab([createStudentFile(SKELETON), '--once']);
   expect(await lab.interrupt()).toBe(130);
   expect(lab.outSink.text).toBe('');
 });
 
-test("a Ctrl-C that reaches the worker first is not reported as a bug in the student's node", async () => {
-  const path = createNodeFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
+test("a Ctrl-C that reaches the worker process before its parent is not reported as a bug in the student's code", async () => {
+  const path = createStudentFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
   expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
 });
 
 test('the watcher notices saves that replace the file by a rename, and a save that happened before the path was added', async () => {
-  const path = createNodeFile('first');
+  const path = createStudentFile('first');
   const watcher = new SaveWatcher();
   const { signal } = new AbortController();
   await watcher.add([path], 0);

@@ -20,7 +20,7 @@ async function startLearn(args: readonly string[], options: FakeContextOptions):
   return context.outSink;
 }
 
-test('serves the page on loopback until Ctrl-C, and says why a second server cannot start', async () => {
+test('serves the page on loopback until Ctrl-C, and a second server reports that the port is in use', async () => {
   const learn = new CliProcess(['learn', '--port', '0']);
   const [, address = '', port = ''] = await learn.waitForOutput(/^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/);
   expect(await (await fetch(address)).text()).toContain('<title>');
@@ -32,7 +32,7 @@ test("prints a QR code and the teacher's link for a classroom, even if there is 
   const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
   const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
   expect(text).toMatch(/█▀▄|▄▄▄▄▄/);
-  expect(text).toMatch(/^Learners open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
+  expect(text).toMatch(/^Students open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
   expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
 });
 

@@ -1,4 +1,7 @@
-/** Tests the output and exit codes of `oxide-kv lesson`. The checks that it runs on a level are tested in test/demo/lessons. */
+/**
+ * Tests the output and exit codes of `oxide-kv lesson`, which plays and validates a level (an exercise defined in a text file).
+ * The validation itself is tested in test/demo/lessons.
+ */
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { runInProcess } from './fake-context.ts';
@@ -49,8 +52,8 @@ test.each([
 test('link prints a link that contains the level, and rejects a file that is not a level', async () => {
   const { code, out } = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);
-  const [, address = ''] = out.trimEnd().split('#');
-  expect((await parseLevelFragment(address)).title).toBe('Away with n1');
+  const [, fragment = ''] = out.trimEnd().split('#');
+  expect((await parseLevelFragment(fragment)).title).toBe('Away with n1');
   const invalidResult = await runInProcess(['lesson', 'link', '-'], {
     stdin: LEVEL.replace('# goal', '# gaol'),
   });
@@ -58,7 +61,7 @@ test('link prints a link that contains the level, and rejects a file that is not
   expect(invalidResult.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
 
-test('a mistyped action is reported as such, and is not treated as a file name', async () => {
+test('a mistyped subcommand is reported as unknown, and is not treated as a file name', async () => {
   const { code, err } = await runInProcess(['lesson', 'chek', 'my-level.txt']);
   expect(err).toContain('There is no action "chek"');
   expect(code).toBe(64);

@@ -14,14 +14,14 @@ import { DEFAULT_ENDPOINT, parseSingleCluster, parseClusters, convertConnectErro
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
-async function runLine(line: string): Promise<CommandResult> {
+async function runCommandLine(line: string): Promise<CommandResult> {
   return await runInProcess(line === '' ? [] : line.split(' '));
 }
 
 describe('help', () => {
-  test('the help of the program lists every command', async () => {
+  test('the top-level help lists every command', async () => {
     for (const line of ['help', '--help', '-h']) {
-      const { code, out, err } = await runLine(line);
+      const { code, out, err } = await runCommandLine(line);
       expect({ code, err }).toEqual({ code: 0, err: '' });
       for (const [name, summary] of CLI_COMMANDS) expect(out).toMatch(new RegExp(`^  ${name} +${summary}$`, 'm'));
     }
@@ -30,7 +30,7 @@ describe('help', () => {
   test.each(CLI_COMMANDS)('the help of %s contains every option and an example', async (name, _, load) => {
     const { command } = await load();
     expect(command.name).toBe(name);
-    const { code, out } = await runLine(`help ${name}`);
+    const { code, out } = await runCommandLine(`help ${name}`);
     expect(code).toBe(0);
     expect(out).toMatch(/^Usage: oxide-kv /);
     for (const option of Object.keys(command.options)) expect(out).toContain(`${option} `);
@@ -41,8 +41,8 @@ describe('help', () => {
     for (const text of out.split('\n')) {
       if (!text.startsWith('  ') || /^ {2,}-|^ {6}/.test(text)) expect(text.length).toBeLessThanOrEqual(96);
     }
-    expect(await runLine(`${name} --help`)).toEqual({ code: 0, out, err: '' });
-    expect(await runLine(`${name} --bogus -h`)).toEqual({ code: 0, out, err: '' });
+    expect(await runCommandLine(`${name} --help`)).toEqual({ code: 0, out, err: '' });
+    expect(await runCommandLine(`${name} --bogus -h`)).toEqual({ code: 0, out, err: '' });
   });
 
   test('every example in the help of a command is accepted by the parser of that command', async () => {
@@ -55,7 +55,7 @@ describe('help', () => {
     }
   });
 
-  test('no command uses a short option twice', async () => {
+  test('no command defines the same option name twice', async () => {
     for (const [, , load] of CLI_COMMANDS) {
       const { options } = (await load()).command;
       const names = Object.keys(options).flatMap((option) => option.match(/(?<!\S)--?[\w-]+/g) ?? []);
@@ -67,13 +67,13 @@ describe('help', () => {
 describe('run()', () => {
   test('--version prints the version of the package', async () => {
     const manifest: unknown = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8'));
-    const { code, out } = await runLine('--version');
+    const { code, out } = await runCommandLine('--version');
     expect(code).toBe(0);
     expect(manifest).toHaveProperty('version', out.trimEnd());
   });
 
-  test('without a command prints the help and exits with 64', async () => {
-    const { code, out } = await runLine('');
+  test('prints the help and exits with 64 if no command is given', async () => {
+    const { code, out } = await runCommandLine('');
     expect(code).toBe(64);
     expect(out).toContain('Commands:');
   });
@@ -127,13 +127,13 @@ describe('run()', () => {
     ['node --addr 127.0.0.1:1 --peers ', /--peers is empty/],
     ['node --addr 127.0.0.1:1 --listen 127.0.0.1:0', /--listen is "127.0.0.1:0", expected HOST or HOST:PORT/],
   ])('%s is a usage error', async (line, message) => {
-    const { code, out, err } = await runLine(line);
+    const { code, out, err } = await runCommandLine(line);
     expect(err).toEqual(typeof message === 'string' ? message : expect.stringMatching(message));
     expect({ code, out }).toEqual({ code: 64, out: '' });
   });
 
   test('with --json a usage error is printed as an object', async () => {
-    const { code, out, err } = await runLine('get k --json --timout 5');
+    const { code, out, err } = await runCommandLine('get k --json --timout 5');
     expect({ code, err }).toEqual({ code: 64, err: '' });
     expect(JSON.parse(out)).toEqual({
       ok: false,
@@ -166,7 +166,7 @@ describe('explainError()', () => {
     );
   });
 
-  test('an error during startup is reported as a failure, unless it is a bug', () => {
+  test('a startup error exits with 1, or with 70 if it is a programming error', () => {
     expect(explainError(convertStartError(new Error('Cannot open data directory: in use')))).toEqual({
       exitCode: 1,
       code: 'start_failed',
@@ -199,7 +199,7 @@ describe('endpoints', () => {
     expect(() => parseEndpoints(['-e', 'a:1+c:3'])).toThrow('This command needs a single cluster, but there are 2');
   });
 
-  test('only a refused connection gets the hint to start a store', () => {
+  test('the hint to start a server is added only if the connection was refused', () => {
     const refusedError = Object.assign(new Error('connect'), { code: 'ECONNREFUSED' });
     const error = new OxideError('unavailable', 'Nobody there', {
       cause: new AggregateError([refusedError]),
@@ -213,7 +213,7 @@ function parseSetArgs(...argv: string[]): Args {
   return readArgs(set, ['k', 'v', ...argv]);
 }
 
-describe('data', () => {
+describe('reading and printing keys and values', () => {
   test('a value is read as text, as base64, or byte for byte from standard input', async () => {
     const bytes = new Uint8Array([0, 255, 10, 1, 2]);
     const context = createFakeContext({ stdin: bytes });
@@ -251,12 +251,12 @@ describe('data', () => {
   });
 });
 
-function parseNodeLine(line: string): StandaloneNodeOptions {
+function parseNodeCommandLine(line: string): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
 /** Parses the options of a node whose address is on localhost. */
-function parseLocalNode(...extraArgs: readonly string[]): StandaloneNodeOptions {
+function parseLocalNodeOptions(...extraArgs: readonly string[]): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...extraArgs]));
 }
 
@@ -279,37 +279,42 @@ describe('node: parseNodeOptions()', () => {
     expect(options.clientAddr).toBe('127.0.0.1:9002');
     expect(options.dataDir).toMatch(/[/\\]oxide-kv-node-127\.0\.0\.1-8002$/);
     expect(options).toMatchObject({ electionMs: 250, heartbeatMs: 50, snapshotEntries: 100_000 });
-    expect(parseNodeLine('--connections-per-address 200').connectionsPerAddress).toBe(200);
+    expect(parseNodeCommandLine('--connections-per-address 200').connectionsPerAddress).toBe(200);
   });
 
   test('accepts a cluster name if the nodes have explicit ids', () => {
-    expect(parseNodeLine('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
-    expect(parseNodeLine('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
-    expect(parseNodeLine('--cluster blue-1').clusterName).toBe('blue-1');
-    expect(() => parseNodeLine('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow('Option --cluster needs ids');
+    expect(parseNodeCommandLine('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
+    expect(parseNodeCommandLine('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
+    expect(parseNodeCommandLine('--cluster blue-1').clusterName).toBe('blue-1');
+    expect(() => parseNodeCommandLine('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow(
+      'Option --cluster needs explicit node ids',
+    );
     for (const name of ['a,b', '1=a', '.a', 'x'.repeat(65)]) {
-      expect(() => parseNodeLine(`--cluster ${name}`)).toThrow(
+      expect(() => parseNodeCommandLine(`--cluster ${name}`)).toThrow(
         `Option --cluster is "${name}", expected 1 to 64 letters`,
       );
     }
   });
 
   test('parses the options of a node that joins a running cluster', () => {
-    const options = parseNodeLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
+    const options = parseNodeCommandLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
     expect(options).toMatchObject({ join: true, id: 4 });
-    // The peers get the ids that they had as initial members, which were assigned without the joining node.
+    // The peers' ids are derived from their addresses without counting the joining node, so they match the ids that the peers
+    // were given when the cluster was created.
     expect(options.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
-    expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([{ id: 7, addr: 'b:1' }]);
-    expect(parseNodeLine('--peers b:1').join).toBe(false);
+    expect(parseNodeCommandLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([
+      { id: 7, addr: 'b:1' },
+    ]);
+    expect(parseNodeCommandLine('--peers b:1').join).toBe(false);
     const rejections: readonly (readonly [string, string])[] = [
-      ['--join --peers 1=b:1', 'Peers with ids need --id for this node too'],
+      ['--join --peers 1=b:1', 'Option --id is required if the peers have ids'],
       ['--join --id 4', 'Option --join needs --peers'],
       ['--join --id 2 --peers 1=b:1 2=c:1', 'Id 2 is given twice'],
       ['--join --id 4 --peers b:1 b:1', 'Peer b:1 is given twice'],
       ['--join --id 4 --peers b:1 a:1', 'Option --id is 4, but there are 2 nodes'],
-      ['--join --id 4 --cluster blue --peers b:1', 'Option --cluster needs ids'],
+      ['--join --id 4 --cluster blue --peers b:1', 'Option --cluster needs explicit node ids'],
     ];
-    for (const [line, message] of rejections) expect(() => parseNodeLine(line)).toThrow(message);
+    for (const [line, message] of rejections) expect(() => parseNodeCommandLine(line)).toThrow(message);
   });
 
   test('a short election timeout also shortens the heartbeat interval', () => {
@@ -317,8 +322,8 @@ describe('node: parseNodeOptions()', () => {
     expect(options).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
   });
 
-  test('a removed initial member rejoins when it is listed among the initial members', () => {
-    expect(parseNodeLine('--join --id 1 --peers c:1 b:1 a:1')).toMatchObject({
+  test('a joining node counts as an initial member if its own address is listed in --peers', () => {
+    expect(parseNodeCommandLine('--join --id 1 --peers c:1 b:1 a:1')).toMatchObject({
       id: 1,
       addr: 'a:1',
       peers: [
@@ -328,7 +333,7 @@ describe('node: parseNodeOptions()', () => {
       join: true,
       wasInitialMember: true,
     });
-    expect(parseNodeLine('--join --id 4 --peers b:1 c:1 d:1').wasInitialMember).toBeUndefined();
+    expect(parseNodeCommandLine('--join --id 4 --peers b:1 c:1 d:1').wasInitialMember).toBeUndefined();
   });
 
   test.each([
@@ -338,10 +343,10 @@ describe('node: parseNodeOptions()', () => {
     '--id 2 --peers 1=b:1 2=a:1 3=c:1',
     '--no-forward',
     '--id 1',
-  ])('an initial member that lost its disk rejoins with its original options: %s', (line) => {
-    const { join, ...originalOptions } = parseNodeLine(line);
+  ])('an initial member that lost its disk can rejoin by adding --join to its original options: %s', (line) => {
+    const { join, ...originalOptions } = parseNodeCommandLine(line);
     expect(join).toBe(false);
-    expect(parseNodeLine(`${line} --join`)).toEqual({
+    expect(parseNodeCommandLine(`${line} --join`)).toEqual({
       ...originalOptions,
       join: true,
       wasInitialMember: true,
@@ -353,13 +358,14 @@ describe('node: parseNodeOptions()', () => {
     expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
     expect(parseListenAddresses('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
     expect(() => parseListenAddresses('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
-    // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
+    // This needs no --insecure-listen. The node listens on loopback, so no other machine can reach it, whatever name it
+    // advertises.
     const loopbackArgs = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
     expect(parseNodeOptions(loopbackArgs).listen).toBe('127.0.0.1:8001');
   });
 
   test('lease reads are off unless --lease-reads is given', () => {
-    expect(parseLocalNode()).toMatchObject({ leaseReads: false });
-    expect(parseLocalNode('--lease-reads')).toMatchObject({ leaseReads: true });
+    expect(parseLocalNodeOptions()).toMatchObject({ leaseReads: false });
+    expect(parseLocalNodeOptions('--lease-reads')).toMatchObject({ leaseReads: true });
   });
 });

@@ -19,7 +19,7 @@ describe('CliOutput', () => {
     expect(out.isClosed).toBe(true);
   });
 
-  test('output lost to a full disk is reported, and fails the command', async () => {
+  test('a write to standard output that fails on a full disk is reported, and the command exits with 1', async () => {
     const descriptor = openSync('/dev/full', 'w');
     const context = { ...createFakeContext({}), out: new CliOutput(new FileSink(descriptor)) };
     expect(await run(['--version'], context)).toBe(1);
@@ -33,7 +33,7 @@ describe('CliOutput', () => {
     expect(sink.text).toBe('a␛[2Jb␊c⟨U+202E⟩\n');
   });
 
-  test('line() prefixes commands with npx if npm has started the program', () => {
+  test('line() prefixes suggested commands with npx if the program was started through npm', () => {
     const sink = new MemorySink();
     const out = new CliOutput(sink, true);
     out.line('oxide-kv: No data in /srv/oxide-kv here. Start it: oxide-kv serve, or `npx oxide-kv demo`');

@@ -45,7 +45,7 @@ test('a server stops when the npx process that started it is killed', async () =
   await once(npx.stdout, 'end');
 });
 
-test('node: the address may change if --cluster names the same cluster, and otherwise the data directory is rejected', async () => {
+test('node: may restart at a new address with the same --cluster name, but rejects its data directory with another name or none', async () => {
   const basePort = await findFreePorts(4);
   const path = join(directory, 'moved');
   const start = (port: number, ...extraArgs: readonly string[]): CliProcess =>
@@ -91,7 +91,7 @@ test.each([
   expect(await server.stop()).toMatchObject({ exitStatus: 0, out: '' });
 });
 
-test('node: a fourth process joins with the cluster name and one address, and replaces one of the three members', async () => {
+test('node: a fourth node joins given only the cluster name and one peer address, and replaces one of the three members', async () => {
   const basePort = await findFreePorts(8);
   const getPeerAddress = (id: number): string => `127.0.0.1:${basePort + id - 1}`;
   const getClientAddress = (id: number): string => `127.0.0.1:${basePort + 3 + id}`;
@@ -122,16 +122,16 @@ test('node: a fourth process joins with the cluster name and one address, and re
       'the leader removes n1',
       async () => (await runInProcess(['member', 'remove', '1'], { env })).code === 0,
     );
-    // The wording depends on whether the new node has become the leader by now.
+    // The message depends on whether the new node has become the leader by now.
     await fourth.waitForOutput(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
     expect(await runInProcess(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: getClientAddress(4) } })).toMatchObject({
       out: 'v',
     });
-    // The removed node comes back, and learns why its peers ignore it.
+    // The removed node restarts, and logs why its peers reject it.
     const first = startInitialMember(1);
     nodes.set(1, first);
     await first.waitForOutput(/is refused by n\d: n1 is no longer a member of this cluster/);
-    // An initial member that restarts with its original options finds the newest member in its log.
+    // n2 restarts with its original options, which do not list n4. It learns about n4 from its log.
     expect((await nodes.get(2)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     const second = startInitialMember(2);
     nodes.set(2, second);
@@ -145,34 +145,34 @@ test('node: a fourth process joins with the cluster name and one address, and re
   }
 }, 60_000);
 
-function resolveHangupPath(name: string): string {
+function getHangupTestPath(name: string): string {
   return join(directory, `hangup-${name}`);
 }
 
-function readIfExists(name: string): string {
-  return existsSync(resolveHangupPath(name)) ? readFileSync(resolveHangupPath(name), 'utf8') : '';
+function readHangupTestFile(name: string): string {
+  return existsSync(getHangupTestPath(name)) ? readFileSync(getHangupTestPath(name), 'utf8') : '';
 }
 
 test('a server stops cleanly when its terminal closes, and keeps running under nohup', async () => {
   const port = await findFreePorts(2);
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
-    const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolveHangupPath(`data-${i}`)}`;
+    const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${getHangupTestPath(`data-${i}`)}`;
     pty.sendKeys(
-      `${commandLine} > ${resolveHangupPath(`log-${i}`)} 2>&1 & echo $! > ${resolveHangupPath(`pid-${i}`)}`,
+      `${commandLine} > ${getHangupTestPath(`log-${i}`)} 2>&1 & echo $! > ${getHangupTestPath(`pid-${i}`)}`,
       'Enter',
     );
   }
   await until(
     'both servers are ready',
-    () => readIfExists('log-0').includes('Ready') && readIfExists('log-1').includes('Ready'),
+    () => readHangupTestFile('log-0').includes('Ready') && readHangupTestFile('log-1').includes('Ready'),
   );
-  onTestFinished(() => void process.kill(Number(readIfExists('pid-1'))));
+  onTestFinished(() => void process.kill(Number(readHangupTestFile('pid-1'))));
   pty.close();
   const isServing = async (i: number): Promise<boolean> =>
     (await runInProcess(['status', '--node', '-e', `127.0.0.1:${port + i}`])).code === 0;
   await until('the server without nohup has stopped', async () => !(await isServing(0)));
-  expect(readIfExists('log-0')).toMatch(/Stopping\n$/);
+  expect(readHangupTestFile('log-0')).toMatch(/Stopping\n$/);
   // The check is repeated because a busy machine may respond to a health check too late.
   await until('the server under nohup is still serving', () => isServing(1));
 });

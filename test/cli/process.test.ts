@@ -169,7 +169,7 @@ describe('serve', () => {
     });
   });
 
-  test('bytes go in through standard input and come out of a pipe unchanged', async () => {
+  test('binary values pass unchanged from standard input to standard output', async () => {
     const bytes = Buffer.from([0, 255, 27, 91, 10, 13, 128]);
     expect(await runCli(['set', 'bytes', '-'], { env, stdin: bytes })).toMatchObject({ exitStatus: 0 });
     const getProcess = new CliProcess(['get', 'bytes'], { env });
@@ -274,7 +274,7 @@ describe('serve', () => {
     expect(second).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
   });
 
-  test('SIGTERM stops cleanly with 0, and the data is there after the next start', async () => {
+  test('SIGTERM stops the server with exit code 0, and the data survives a restart', async () => {
     expect(await runInProcess(['set', 'kept', 'yes'], { env })).toMatchObject({ code: 0 });
     // Log rotation, reloads and terminals send these signals to servers. None of them may stop the server.
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const)
@@ -306,7 +306,7 @@ test('node: three processes form a cluster, and two of them continue without the
     );
   const nodes = [start(0, '--events'), start(1), start(2)];
   try {
-    // A node may win, lose or only hear of the election. In each case it logs that it has left term 0.
+    // The first node may win the election, lose it, or only vote in it. In each case it logs an event with a term above 0.
     await nodes[0]?.waitForOutput(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
     await until('events are on standard error', () => /term [1-9]/.test(nodes[1]?.err ?? ''));
     for (const [i, node] of nodes.entries()) {
@@ -346,7 +346,7 @@ describe('demo without a terminal', () => {
     },
   );
 
-  test('--json prints one object per line, and the data is removed when a service manager stops the demo', async () => {
+  test('--json prints one object per line, and the data directory is removed on SIGTERM', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await findFreePorts(1))];
     const demo = new CliProcess(args, { env: { TMPDIR } });

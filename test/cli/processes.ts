@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 
 /** The path of the built command. The path is correct whether this module runs compiled or from its source. */
 export const BIN: string = fileURLToPath(new URL('dist/bin/oxide-kv.js', import.meta.resolve('oxide-kv/package.json')));
-const LINES_MAX = 200;
+const RECENT_LINES_MAX = 200;
 
 const runningChildren = new Set<ChildProcessWithoutNullStreams>();
 process.on('exit', () => {
@@ -32,7 +32,7 @@ export class CliProcess {
 
   /**
    * @param options.program a program to run instead of `oxide-kv`
-   * @param options.filesMax how many files and connections the process may have open; needs a POSIX shell
+   * @param options.openFilesMax how many files and connections the process may have open; needs a POSIX shell
    * @param options.onUnexpectedExit called with the reason if the process ends without {@link CliProcess.stop}
    */
   constructor(
@@ -41,15 +41,15 @@ export class CliProcess {
       readonly cwd?: string;
       readonly env?: Record<string, string>;
       readonly program?: string;
-      readonly filesMax?: number;
+      readonly openFilesMax?: number;
       readonly onUnexpectedExit?: (reason: string) => void;
     } = {},
   ) {
     const { OXIDE_KV_ENDPOINT: _, npm_command: __, ...inheritedEnv } = process.env;
-    const { filesMax } = options;
+    const { openFilesMax } = options;
     const command = [...(options.program === undefined ? [process.execPath, BIN] : [options.program]), ...args];
     const [program = '', ...rest] =
-      filesMax === undefined ? command : ['sh', '-c', `ulimit -n ${filesMax}; exec "$@"`, 'sh', ...command];
+      openFilesMax === undefined ? command : ['sh', '-c', `ulimit -n ${openFilesMax}; exec "$@"`, 'sh', ...command];
     this.child = spawn(program, rest, {
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
       env: { ...inheritedEnv, ...options.env },
@@ -83,7 +83,7 @@ export class CliProcess {
 
   /** The last lines of the process's standard output. */
   get lines(): readonly string[] {
-    return this.out.split('\n').slice(0, -1).slice(-LINES_MAX);
+    return this.out.split('\n').slice(0, -1).slice(-RECENT_LINES_MAX);
   }
 
   /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `timeoutMs`. */
@@ -112,7 +112,7 @@ export class CliProcess {
     }
   }
 
-  /** Ends the process, even if it is suspended. */
+  /** Sends `signal` and waits for the process to exit. Also sends SIGCONT, so that a suspended process handles the signal. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     this.#isExitUnexpected = false;
     this.child.kill(signal);
@@ -126,7 +126,7 @@ export class CliProcess {
   }
 }
 
-/** Runs one command to its end. */
+/** Runs one command in a child process, and waits for it to exit. */
 export async function runCli(
   args: readonly string[],
   options: { readonly stdin?: string | Uint8Array; readonly env?: Record<string, string> } = {},

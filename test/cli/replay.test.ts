@@ -1,4 +1,4 @@
-/** Tests that `replay` without a terminal repeats a run, or explains why it cannot. */
+/** Tests that `replay`, when it has no terminal, reproduces a recorded simulation run or explains why it cannot. */
 import { beforeAll, expect, test } from 'vitest';
 import { decodeRun, encodeRun } from '../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -25,7 +25,7 @@ test('prints the events, and confirms that the replay matches the recorded run',
 });
 
 test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
-  'takes a link that begins with %s',
+  'accepts a link that begins with %s',
   async (page) => {
     expect(await runInProcess(['replay', page + encodedRun, '--plain'])).toMatchObject({
       code: 0,
@@ -34,7 +34,7 @@ test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   },
 );
 
-test('exits with 1 if the replay diverges, and names the version that recorded the run', async () => {
+test('exits with 1 if the replay diverges, and reports if another version recorded the run', async () => {
   const decodedRun = await decodeRun(encodedRun);
   const position = { ...decodedRun.position, hash: '0123456789abcdef' };
   const sameVersion = await replay(await encodeRun({ ...decodedRun, position }), '--json');
@@ -48,7 +48,7 @@ test('exits with 1 if the replay diverges, and names the version that recorded t
 test.each([
   ['-', 'hello', 1, /does not look like/],
   ['no such file', '', 64, /Cannot read the run: ENOENT/],
-])('rejects a text that is not a run: %j %j', async (path, stdin, expectedCode, message) => {
+])('rejects input that is not a recorded run: %j %j', async (path, stdin, expectedCode, message) => {
   const { code, err } = await runInProcess(['replay', path, '--plain'], { stdin });
   expect(code).toBe(expectedCode);
   expect(err).toMatch(message);

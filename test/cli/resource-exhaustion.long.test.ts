@@ -12,8 +12,9 @@ import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEY_COUNT = 60;
-/** The time limits for rejecting a write while a resource is exhausted, and for accepting writes again afterwards. */
+/** The time within which a write must be rejected while a resource is exhausted. */
 const REJECT_TIMEOUT_MS = 1000;
+/** The time within which writes must succeed again once the resource is available. */
 const RECOVERY_TIMEOUT_MS = 15_000;
 
 let directory = '';
@@ -23,7 +24,7 @@ beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'oxide-kv-exhaustion-'));
 });
 
-class Client {
+class JsonLinesClient {
   readonly socket: Socket;
 
   constructor(port: number) {
@@ -56,7 +57,7 @@ class Client {
 }
 
 /** Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout. */
-async function writeWithRetry(client: Client, key: string): Promise<string> {
+async function writeWithRetry(client: JsonLinesClient, key: string): Promise<string> {
   const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
   for (;;) {
     const response = await client.set(key);
@@ -75,13 +76,13 @@ async function waitForMessage(process: CliProcess, pattern: RegExp): Promise<voi
   }
 }
 
-async function writeAll(client: Client): Promise<void> {
+async function writeAllKeys(client: JsonLinesClient): Promise<void> {
   for (let i = 0; i < KEY_COUNT; i++) {
     expect(await writeWithRetry(client, `k${i}`)).toBe('ok');
   }
 }
 
-async function expectAllReadable(client: Client): Promise<void> {
+async function expectAllKeysReadable(client: JsonLinesClient): Promise<void> {
   for (let i = 0; i < KEY_COUNT; i++) {
     expect(await client.get(`k${i}`)).toContain('vvv');
   }
@@ -130,11 +131,11 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       const args = ['--data', data, '--client-port', String(port), '--engine', engine];
       server = new CliProcess(['serve', ...args, '--json', '--events']);
       await server.waitForOutput(/"ready"/);
-      const clients = [0, 1, 2].map((i) => new Client(port + i));
-      const [firstClient = new Client(port)] = clients;
-      await writeAll(firstClient);
+      const clients = [0, 1, 2].map((i) => new JsonLinesClient(port + i));
+      const [firstClient = new JsonLinesClient(port)] = clients;
+      await writeAllKeys(firstClient);
       fillDisk(join(directory, 'other'));
-      await server.waitForOutput(/the rest is kept for|cannot write, the disk is full/);
+      await server.waitForOutput(/the remaining space is reserved for|cannot write, the disk is full/);
       // Wait until every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
@@ -148,7 +149,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       }
       rmSync(join(directory, 'other'));
       expect(await writeWithRetry(firstClient, 'again')).toBe('ok');
-      await Promise.all(clients.map(expectAllReadable));
+      await Promise.all(clients.map(expectAllKeysReadable));
       expect(await firstClient.get('refused')).toContain('not_found');
       expect(server.out, 'no leader steps down because of the full disk').not.toMatch(/able to write|finished a write/);
     },
@@ -163,7 +164,7 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
   });
 
   test.each(ENGINES.flatMap((engine) => [['node', engine] as const, ['serve', engine] as const]))(
-    '%s keeps serving reads, and later completes the failed work by itself (%s)',
+    '%s postpones a snapshot, completes it once descriptors are free, and loses no keys (%s)',
     async (command, engine) => {
       const port = await findFreePorts(4);
       const dataArgs = ['--data', join(directory, 'data'), '--engine', engine];
@@ -171,18 +172,18 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
         command === 'node'
           ? ['node', ...dataArgs, '--addr', `127.0.0.1:${port + 3}`, '--client-addr', `127.0.0.1:${port}`]
           : ['serve', ...dataArgs, '--client-port', String(port), '--json', '--events'];
-      server = new CliProcess(args, { filesMax: 200 });
+      server = new CliProcess(args, { openFilesMax: 200 });
       await server.waitForOutput(command === 'node' ? /leader in term/ : /"ready"/);
-      const client = new Client(port);
-      await writeAll(client);
-      const idleClients = Array.from({ length: 300 }, () => new Client(port));
+      const client = new JsonLinesClient(port);
+      await writeAllKeys(client);
+      const idleClients = Array.from({ length: 300 }, () => new JsonLinesClient(port));
       await new Promise((resolve) => setTimeout(resolve, 1000));
       const compactResponse = client.send('Compact');
       await waitForMessage(server, /gives up a snapshot and tries again later: .*EMFILE/);
       for (const { socket } of idleClients) socket.destroy();
       expect(await compactResponse).toContain('"ok"');
       expect(await writeWithRetry(client, 'again')).toBe('ok');
-      await expectAllReadable(client);
+      await expectAllKeysReadable(client);
       expect(server.out).not.toContain('stops voting');
     },
     90_000,

@@ -8,7 +8,7 @@ async function runScript(script: string, ...options: readonly string[]): Promise
   });
 }
 
-test('a script that fails exits with 1 and names the line', async () => {
+test('a script that fails exits with 1 and reports the line number', async () => {
   const { code, out, err } = await runScript('run until leader\nexpect leader n2\ncrash n1\n');
   expect(code).toBe(1);
   expect(out).toMatch(/^run until leader\n {2}0\.\d{3} n1 .*\nexpect leader n2\n$/s);
@@ -25,7 +25,7 @@ test('--json prints an object for each command, each event and the result', asyn
 });
 
 test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
-  'if "%s" changes the run after a step back, the next line waits until the run has been recomputed',
+  'after "step back" and "%s", the next command waits until the simulation has been replayed',
   async (action) => {
     const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', action];
     const { code, err } = await runScript(

@@ -15,7 +15,7 @@ import { runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
 
 let directory = '';
-const resolveFile = (name: string): string => join(directory, name);
+const resolvePath = (name: string): string => join(directory, name);
 
 /** Returns the peer listen address, the advertised client address and the client listen address of a node with a secret. */
 function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
@@ -25,9 +25,9 @@ function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
-  await writeFile(resolveFile('secret'), new Uint8Array(32).fill(1));
-  await writeFile(resolveFile('other'), new Uint8Array(32).fill(2));
-  await writeFile(resolveFile('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
+  await writeFile(resolvePath('secret'), new Uint8Array(32).fill(1));
+  await writeFile(resolvePath('other'), new Uint8Array(32).fill(2));
+  await writeFile(resolvePath('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
 });
 
 afterAll(() => rm(directory, { recursive: true, force: true }));
@@ -37,13 +37,13 @@ describe('node --secret', () => {
     ['short', /^oxide-kv: The secret in ".*short" has 31 bytes, expected at least 32\n/],
     ['missing', /^oxide-kv: Cannot read the secret: ENOENT/],
   ])('rejects a %s secret, and prints the command that creates one', async (name, message) => {
-    const { code, err } = await runInProcess(['node', '--addr', '127.0.0.1:8001', '--secret', resolveFile(name)]);
+    const { code, err } = await runInProcess(['node', '--addr', '127.0.0.1:8001', '--secret', resolvePath(name)]);
     expect(code).toBe(64);
     expect(err).toMatch(message);
-    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolveFile(name)})`);
+    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolvePath(name)})`);
   });
 
-  test('opens the peer port to other machines, and keeps the client port local', () => {
+  test('listens for peers on the advertised address, but for clients only on loopback', () => {
     expect(parseListenAddresses()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
@@ -65,8 +65,8 @@ describe('node --secret', () => {
             '--client-addr',
             clients[i] ?? '',
             '--secret',
-            resolveFile(secret),
-          ].concat(['--data', resolveFile(`node-${i}`), '--peers'], addresses),
+            resolvePath(secret),
+          ].concat(['--data', resolvePath(`node-${i}`), '--peers'], addresses),
         ),
     );
     const readStatusOutput = async (i: number): Promise<string> =>
@@ -89,8 +89,8 @@ describe('node --secret', () => {
   });
 });
 
-describe('a secret or private key', () => {
-  // Each command ends at once, because the file is neither a secret nor a key.
+describe('a file with a secret or private key', () => {
+  // Each command exits immediately, because the file does not hold a valid secret or key.
   test.each([
     ['node --addr 127.0.0.1:8001 --secret FILE', {}],
     ['node --addr 127.0.0.1:8001 --cert FILE --key FILE', {}],
@@ -98,7 +98,7 @@ describe('a secret or private key', () => {
     ['get k --cert FILE --key FILE', {}],
     ['status --cert FILE', { OXIDE_KV_KEY: 'FILE' }],
   ])('causes one warning if other users can access it: %s', async (line, variables) => {
-    const path = resolveFile('private');
+    const path = resolvePath('private');
     const argv = line.split(' ').map((word) => (word === 'FILE' ? path : word));
     const env = Object.fromEntries(Object.keys(variables).map((name) => [name, path]));
     await writeFile(path, 'x');
@@ -111,7 +111,7 @@ describe('a secret or private key', () => {
   });
 });
 
-test('proto prints a schema with which another protobuf library decodes a batch', async () => {
+test('proto prints a schema that protobufjs can use to decode a batch of peer messages', async () => {
   const { code, out } = await runInProcess(['proto']);
   expect(code).toBe(0);
   const { root } = protobuf.parse(out);

@@ -4,7 +4,7 @@ import { run } from '../../src/cli/main.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { createFakeContext } from './fake-context.ts';
 
-test('serve --test serves probes at --listen-metrics-urls, and commands at the client port', async () => {
+test('serve --test serves health checks at --listen-metrics-urls, and the /do endpoint only at the client port', async () => {
   const port = await findFreePorts(2);
   const signals = new EventTarget();
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));

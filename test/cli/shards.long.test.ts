@@ -1,4 +1,4 @@
-/** Tests the `two-phase` walkthrough on real clusters. */
+/** Tests `oxide-kv two-phase`, which demonstrates two-phase commit step by step on real clusters. */
 import { expect, test } from 'vitest';
 import { runInProcess } from './fake-context.ts';
 

@@ -1,4 +1,7 @@
-/** Tests commands on several clusters, whose addresses are separated by `+`, and on clusters that do not belong together. */
+/**
+ * Tests commands on a sharded store, in which each cluster is one shard and `+` separates the endpoints of the clusters. Also
+ * tests that clusters are rejected unless they form one sharded store.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -32,7 +35,7 @@ async function runCommand(argv: readonly string[], endpoint = `${a}+${b}`, stdin
   return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
-async function expectRejected(endpoint: string, message: RegExp): Promise<void> {
+async function expectConnectRejected(endpoint: string, message: RegExp): Promise<void> {
   await expect(connect(endpoint)).rejects.toMatchObject({
     code: 'bad_request',
     message: expect.stringMatching(message),
@@ -72,8 +75,8 @@ describe('commands on two clusters', () => {
 
   test('import skips the internal keys of a cluster', async () => {
     for (const key of KEYS) await runCommand(['set', key, key]);
-    const begin = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
-    expect(await sendLine(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
+    const beginTxRequest = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
+    expect(await sendLine(a, { BeginTx: beginTxRequest })).toMatchObject({ status: 'ok' });
     const file = join(folder, 'one.jsonl');
     expect((await runCommand(['export', file], a)).code).toBe(0);
     const { deleted }: { deleted?: number } = Object(
@@ -82,12 +85,12 @@ describe('commands on two clusters', () => {
     expect(deleted).toBeGreaterThan(1);
     expect(await runCommand(['import', file])).toEqual({
       code: 0,
-      out: `Imported ${deleted} keys; skipped 2 internal keys of a store\n`,
+      out: `Imported ${deleted} keys; skipped 2 internal keys of the exported store\n`,
       err: '',
     });
     expect((await runCommand(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
-    // An import into a single cluster also sets the record of the named transaction, so that the transaction cannot run a second
-    // time there.
+    // When the target is a single cluster, the import also restores the key that records the outcome of transaction t1. The
+    // transaction therefore cannot run a second time there.
     expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
@@ -96,7 +99,7 @@ describe('commands on two clusters', () => {
   test('import reports keys that no shard can store, before it sets any', async () => {
     const keys = ['good', '', '\0bytes', 'k'.repeat(65_531)];
     const lines = keys.map((key) => `${JSON.stringify({ key, value: '1' })}\n`).join('');
-    const rule = 'over shards a key is not empty, does not begin with \\0, and has at most 65530 bytes';
+    const rule = 'in a sharded store, a key must not be empty, begin with \\0, or exceed 65530 bytes';
     for (const argv of [
       ['import', '-', '--dry-run'],
       ['import', '-'],
@@ -117,7 +120,7 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['scan'])).out.split('\n')).toHaveLength(4);
   });
 
-  test('show the status of both clusters, but administrative commands require a single cluster', async () => {
+  test('status shows both clusters, but administrative commands require a single cluster', async () => {
     const status = await runCommand(['status']);
     expect(status.code).toBe(0);
     expect(status.out.match(/^NODE/gm)).toHaveLength(2);
@@ -162,17 +165,21 @@ describe('while a cluster is down', () => {
     await client.close();
   });
 
-  test('another cluster cannot replace the one that is down', LONG, async () => {
-    await (await connect(`${a}+${b}`)).close();
-    const node = at(clusters, 2).node(1);
-    await node.crash();
-    const client = await connect(`${a}+${c}`, { wait: false });
-    await node.restart();
-    await expect.poll(() => catchErrorCode(client.scan(''))).toBe('bad_request');
-    await client.close();
-  });
+  test(
+    'a client that connects while a cluster is down rejects that cluster later if it is not a shard of the same store',
+    LONG,
+    async () => {
+      await (await connect(`${a}+${b}`)).close();
+      const node = at(clusters, 2).node(1);
+      await node.crash();
+      const client = await connect(`${a}+${c}`, { wait: false });
+      await node.restart();
+      await expect.poll(() => catchErrorCode(client.scan(''))).toBe('bad_request');
+      await client.close();
+    },
+  );
 
-  test('clusters that are not yet marked as shards cannot be used', async () => {
+  test('the first connection to new clusters fails, because it must mark all of them as shards', async () => {
     await at(clusters, 1).node(1).crash();
     expect(await runCommand(['get', 'k1'])).toMatchObject({
       code: 69,
@@ -182,27 +189,27 @@ describe('while a cluster is down', () => {
   });
 });
 
-describe('clusters that do not belong together are rejected', () => {
-  test('a cluster that already holds unsharded keys, and a missing, foreign or repeated cluster', async () => {
+describe('clusters that do not form one sharded store', () => {
+  test('are rejected if one holds unsharded keys, is listed twice, is not a shard, or has an empty endpoint', async () => {
     await runCommand(['set', 'own', '1'], c);
-    await expectRejected(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
+    await expectConnectRejected(`${a}+${c}`, /cluster 2 already contains keys: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();
-    await expectRejected(`${a}+${a}`, /given twice/);
-    await expectRejected(`${b}+${c}`, /cluster 2 has keys of its own/);
+    await expectConnectRejected(`${a}+${a}`, /listed twice/);
+    await expectConnectRejected(`${b}+${c}`, /cluster 2 already contains keys/);
     await clusters[2]?.reset();
-    await expectRejected(`${a}+${b}+${c}`, /cluster 3 is not a shard/);
-    await expectRejected(`${a}+`, /"" is not an endpoint/);
+    await expectConnectRejected(`${a}+${b}+${c}`, /cluster 3 is not a shard/);
+    await expectConnectRejected(`${a}+`, /"" is not an endpoint/);
   });
 
   test(
-    'several clients may mark new clusters as shards concurrently, after which a subset of those clusters is rejected',
+    'are rejected if they are only some of the shards, also after several clients have initialized the shards concurrently',
     LONG,
     async () => {
       const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
       const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
       await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
       for (const client of clients) expect(await client.scan('')).toHaveLength(KEYS.length);
-      await expectRejected(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
+      await expectConnectRejected(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
       await Promise.all(clients.map((client) => client.close()));
     },
   );

@@ -1,4 +1,4 @@
-/** Tests the command `sim` on real threads, which needs the build. */
+/** Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -44,7 +44,7 @@ describe('sim', () => {
     }
   }, 120_000);
 
-  test('catches a mutant, shrinks the script, and prints the command that reproduces the failure', async () => {
+  test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
     const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1');
     expect(code).toBe(1);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
@@ -56,7 +56,7 @@ describe('sim', () => {
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   }, 120_000);
 
-  test('reports its findings at once when it is stopped, without shrinking the script', async () => {
+  test('reports the violation immediately on Ctrl-C, without shrinking the fault script', async () => {
     const controller = new AbortController();
     const stopped = new Promise<void>((resolve) => {
       controller.signal.addEventListener('abort', () => resolve());
@@ -78,7 +78,7 @@ describe('sim', () => {
     expect(stripTimings((await runSim('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
   }, 60_000);
 
-  test('lists the mutants', async () => {
+  test('--broken list prints the bugs that can be injected', async () => {
     const { out } = await runSim('--broken', 'list');
     expect(out).toContain('forgets-its-vote');
     expect(out).toContain('never-syncs');

@@ -22,7 +22,7 @@ import { LONG, makeLongWhere } from '../support/long.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
-let file = '';
+let backupFile = '';
 
 async function runCommand(argv: readonly string[], endpoint = ''): Promise<CommandResult> {
   return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint } });
@@ -30,7 +30,7 @@ async function runCommand(argv: readonly string[], endpoint = ''): Promise<Comma
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-snapshots-'));
-  file = join(folder, 'backup.db');
+  backupFile = join(folder, 'backup.db');
   const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
   const client = cluster.client();
   for (const [key, value] of [
@@ -41,7 +41,7 @@ beforeAll(async () => {
     await client.set(key, value);
   }
   await client.set(Uint8Array.of(0xff), Uint8Array.of(0, 0xff));
-  const { code, out, err } = await runCommand(['snapshot', 'save', file], cluster.node(1).client);
+  const { code, out, err } = await runCommand(['snapshot', 'save', backupFile], cluster.node(1).client);
   expect({ code, err }).toEqual({ code: 0, err: '' });
   expect(out).toMatch(/^Saved a backup \(.*B\) to .*backup.db\n$/);
   await cluster.stop();
@@ -52,12 +52,12 @@ afterAll(() => {
 });
 
 describe('oxide-kv snapshot', () => {
-  test('save leaves nothing but the file', () => {
+  test('save leaves no temporary files behind', () => {
     expect(readdirSync(folder)).toEqual(['backup.db']);
   });
 
   test.each(['memory', 'lsm'] as const)(
-    'TTLs and lock tokens survive two restores with the %s engine',
+    'TTLs are kept and fencing tokens keep increasing across two restores with the %s engine',
     makeLongWhere(/lsm/),
     async (engine) => {
       let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
@@ -109,17 +109,17 @@ describe('oxide-kv snapshot', () => {
     await Promise.all(restoredClusters.map((cluster) => cluster.stop()));
   });
 
-  test('save skips a dead endpoint, and keeps the older file when it is interrupted', async () => {
+  test('save skips an unreachable endpoint, and keeps the previous backup if it is interrupted', async () => {
     const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
     const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:1,${cluster.node(1).client}` };
     const path = join(folder, 'kept.db');
     expect(await runInProcess(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
     const olderBackup = readFileSync(path);
     await cluster.client().set('newer', '1');
-    const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
-    expect(await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => signal })).toBe(
-      130,
-    );
+    const interruptedSignals = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
+    expect(
+      await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => interruptedSignals }),
+    ).toBe(130);
     expect(readFileSync(path).equals(olderBackup)).toBe(true);
     expect(readdirSync(folder).filter((name) => name.startsWith('kept'))).toEqual(['kept.db']);
     await cluster.stop();
@@ -130,7 +130,16 @@ describe('oxide-kv snapshot', () => {
     makeLongWhere(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
-      const result = await runCommand(['snapshot', 'restore', file, '--data', data, '--engine', engine, '--json']);
+      const result = await runCommand([
+        'snapshot',
+        'restore',
+        backupFile,
+        '--data',
+        data,
+        '--engine',
+        engine,
+        '--json',
+      ]);
       expect(result).toMatchObject({ code: 0, err: '' });
       expect(JSON.parse(result.out)).toMatchObject({
         ok: true,
@@ -157,10 +166,10 @@ describe('oxide-kv snapshot', () => {
     },
   );
 
-  test('two clusters restored from one backup have different identities', async () => {
+  test('two clusters restored from one backup have different names', async () => {
     const names: unknown[] = [];
     for (const name of ['one', 'two']) {
-      const argv = ['snapshot', 'restore', file, '--data', join(folder, name), '--nodes', '1', '--json'];
+      const argv = ['snapshot', 'restore', backupFile, '--data', join(folder, name), '--nodes', '1', '--json'];
       const { cluster }: { readonly cluster?: unknown } = JSON.parse((await runCommand(argv)).out);
       names.push(cluster);
     }
@@ -169,7 +178,7 @@ describe('oxide-kv snapshot', () => {
   });
 
   test('restore gives the cluster the requested name, if it is valid', async () => {
-    const argv = ['snapshot', 'restore', file, '--nodes', '1', '--data'];
+    const argv = ['snapshot', 'restore', backupFile, '--nodes', '1', '--data'];
     const namedResult = await runCommand([...argv, join(folder, 'named'), '--cluster', 'blue', '--json']);
     expect(JSON.parse(namedResult.out)).toMatchObject({ ok: true, cluster: 'blue' });
     expect(readIdentity(new NodeFileSystem(), join(folder, 'named', 'node-1'))?.cluster).toBe('blue');
@@ -191,14 +200,14 @@ describe('oxide-kv snapshot', () => {
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe(target);
     expect(readdirSync(data)).toEqual(['cluster.json', 'node-1']);
     const argv = ['snapshot', 'restore', '-', '--data', join(folder, 'piped'), '--nodes', '3'];
-    const piped = await runInProcess(argv, { stdin: readFileSync(file) });
+    const piped = await runInProcess(argv, { stdin: readFileSync(backupFile) });
     expect(piped.out).toMatch(/^Restored 3 keys /);
     expect(piped.out).toMatch(/ --id 1 --cluster \S+ --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT\n$/);
-    // The printed command names the engine, so that it also works with --join on an empty data directory.
+    // The printed command includes --engine, so that it also works with --join on an empty data directory.
     const lsmResult = await runCommand([
       'snapshot',
       'restore',
-      file,
+      backupFile,
       '--data',
       join(folder, 'tree'),
       '--engine',
@@ -207,9 +216,9 @@ describe('oxide-kv snapshot', () => {
     expect(lsmResult.out).toMatch(/ --id 1 --cluster \S+ --engine lsm --addr HOST:PORT /);
   });
 
-  test('restore rejects a backup that is newer than the system clock, because lock tokens would repeat', async () => {
+  test('restore rejects a backup whose modification time is in the future, because fencing tokens could repeat', async () => {
     const futureBackup = join(folder, 'later.snapshot');
-    writeFileSync(futureBackup, readFileSync(file));
+    writeFileSync(futureBackup, readFileSync(backupFile));
     const tomorrowSeconds = Date.now() / 1000 + 86_400;
     utimesSync(futureBackup, tomorrowSeconds, tomorrowSeconds);
     expect(await runCommand(['snapshot', 'restore', futureBackup, '--data', join(folder, 'early')])).toMatchObject({
@@ -222,14 +231,14 @@ describe('oxide-kv snapshot', () => {
     const existingDirectory = join(folder, 'taken');
     mkdirSync(existingDirectory);
     writeFileSync(join(existingDirectory, 'mine'), '');
-    expect(await runCommand(['snapshot', 'restore', file, '--data', existingDirectory])).toMatchObject({
+    expect(await runCommand(['snapshot', 'restore', backupFile, '--data', existingDirectory])).toMatchObject({
       code: 1,
       err: `oxide-kv: Cannot restore to "${existingDirectory}": it exists, and is not an empty directory\n`,
     });
     const existingFileResult = await runCommand([
       'snapshot',
       'restore',
-      file,
+      backupFile,
       '--data',
       join(existingDirectory, 'mine'),
     ]);
@@ -238,7 +247,7 @@ describe('oxide-kv snapshot', () => {
       err: expect.stringMatching(/it exists, and is not an empty dir/),
     });
     const damagedBackup = join(folder, 'bad.snapshot');
-    writeFileSync(damagedBackup, readFileSync(file, 'latin1').replace('blue', 'blew'), 'latin1');
+    writeFileSync(damagedBackup, readFileSync(backupFile, 'latin1').replace('blue', 'blew'), 'latin1');
     const targetDirectory = join(folder, 'nowhere');
     const { code, err } = await runCommand(['snapshot', 'restore', damagedBackup, '--data', targetDirectory]);
     expect(code).toBe(1);

@@ -19,7 +19,7 @@ const clientEnv = {
   OXIDE_KV_CERT: resolvePath('client.pem'),
   OXIDE_KV_KEY: resolvePath('client.key'),
 };
-let store: CliProcess;
+let tlsServer: CliProcess;
 let endpoint = '';
 
 beforeAll(async () => {
@@ -40,15 +40,15 @@ beforeAll(async () => {
     '--client-ca',
     resolvePath('ca.pem'),
   ];
-  store = new CliProcess(['serve', '-n', '1', '--client-port', '0', '--data', resolvePath('data'), ...tls]);
-  const [, printedEndpoint = ''] = await store.waitForOutput(
+  tlsServer = new CliProcess(['serve', '-n', '1', '--client-port', '0', '--data', resolvePath('data'), ...tls]);
+  const [, printedEndpoint = ''] = await tlsServer.waitForOutput(
     / -e (\S+) --ca CA --cert CERT --key KEY\n.* --cacert CA /,
   );
   endpoint = printedEndpoint;
 });
 
 afterAll(async () => {
-  await store.stop();
+  await tlsServer.stop();
   rmSync(folder, { recursive: true, force: true });
 });
 
@@ -71,21 +71,23 @@ test('commands take the certificates from the environment or as options', async 
 });
 
 /**
- * Runs `get` without a client certificate, and returns its exit code and error message as one string. The exit code is included
- * because it must differ from 1, which means a missing key.
+ * Runs `get` without a client certificate, and returns its exit code and error message as one string. The tests check the exit
+ * code because a TLS failure must not exit with 1, which means that the key was not found.
  */
-async function runGet(...args: readonly string[]): Promise<string> {
+async function runGetWithoutCertificate(...args: readonly string[]): Promise<string> {
   const { exitStatus, err } = await runCli(['get', 'a', '-e', endpoint, ...args]);
   return `${exitStatus} ${err}`;
 }
 
 test('a command without certificates explains what is missing', async () => {
-  expect(await runGet()).toMatch(/^69 .*This port requires TLS/);
-  expect(await runGet('--ca', resolvePath('ca.pem'))).toMatch(/^69 .*it requires a client certificate/);
-  expect(await runGet('--ca', resolvePath('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
+  expect(await runGetWithoutCertificate()).toMatch(/^69 .*This port requires TLS/);
+  expect(await runGetWithoutCertificate('--ca', resolvePath('ca.pem'))).toMatch(
+    /^69 .*it requires a client certificate/,
+  );
+  expect(await runGetWithoutCertificate('--ca', resolvePath('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
 });
 
-test('a server warns of an expired certificate, and keeps reporting it while it runs', async () => {
+test('a server warns about an expired certificate at startup, and reports the problem in its metrics', async () => {
   writeFileSync(resolvePath('old.pem'), EXPIRED_CERT.cert);
   const expiredArgs = ['--cert', resolvePath('old.pem'), '--key', resolvePath('other.key')];
   const server = new CliProcess([
@@ -121,7 +123,7 @@ test.each([
   expect([exitStatus, err]).toEqual([expect.toSatisfy((code) => code !== 0), expect.stringContaining(reason)]);
 });
 
-test('--client-ca lets a node open its client port to other machines, but not its peer port', () => {
+test('--client-ca allows a non-loopback client address, but not a non-loopback peer address', () => {
   const tls = ['--cert', resolvePath('node.pem'), '--key', resolvePath('node.key')];
   const parseOptions = (addr: string, ...args: readonly string[]): StandaloneNodeOptions =>
     parseNodeOptions(readArgs(nodeCommand, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...args]));

@@ -1,7 +1,4 @@
-/**
- * Tests that a client command that has to wait reports the reason after a second, and that this report does not go to standard
- * output.
- */
+/** Tests that a client command that has waited for a second prints the reason, and that it prints it to standard error. */
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../src/cli/main.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
@@ -9,16 +6,16 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { type CommandResult, type FakeContext, createFakeContext } from './fake-context.ts';
 
-interface Server {
+interface ServerFixture {
   readonly service: FakeService;
   readonly port: number;
   readonly run: (...argv: readonly string[]) => Promise<CommandResult>;
-  /** Whether a command has reported that it is waiting, and has kept waiting for a while. */
-  readonly hasWaited: () => boolean;
+  /** Whether 500 ms have passed since a command was first seen to report that it is waiting. */
+  readonly hasWaitedAfterReport: () => boolean;
 }
 
 /** Starts a separate server for one test, so that the tests can run concurrently. */
-async function withServer(use: (server: Server) => Promise<void>): Promise<void> {
+async function withServer(use: (server: ServerFixture) => Promise<void>): Promise<void> {
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };
   service.data.set('k', Buffer.from('v'));
@@ -39,7 +36,7 @@ async function withServer(use: (server: Server) => Promise<void>): Promise<void>
         const code = await runCommand(argv, context);
         return { code, out: context.outSink.text, err: context.errSink.text };
       },
-      hasWaited: () => {
+      hasWaitedAfterReport: () => {
         if (contexts.some(({ errSink }) => errSink.text.includes('Waiting')))
           firstReportMs = Math.min(firstReportMs, performance.now());
         return performance.now() > firstReportMs + 500;
@@ -65,9 +62,9 @@ const COMMANDS: readonly (readonly string[])[] = [
 ];
 
 const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
-  withServer(async ({ service, port, run, hasWaited }) => {
+  withServer(async ({ service, port, run, hasWaitedAfterReport }) => {
     service.intercept = (request) => {
-      if (request.kind === 'status' || hasWaited()) return undefined;
+      if (request.kind === 'status' || hasWaitedAfterReport()) return undefined;
       return createErrorReply('unavailable', request.kind === 'ready' ? 'It knows no leader' : 'No leader is known');
     };
     const args = argv.filter((word) => word !== undefined);
@@ -79,13 +76,14 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
 
 test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', expectWaitReport);
 
-// This test runs alone, because the command must get a response from the node within its first second.
+// This test does not run concurrently with the others, because the command must get a response from the node within its first
+// second.
 test('status --wait reports after a second that there is no leader', () => expectWaitReport('status', '--wait', '10s'));
 
 test.concurrent('a membership change waits for the one in progress, and reports that it is waiting', () =>
-  withServer(async ({ service, run, hasWaited }) => {
+  withServer(async ({ service, run, hasWaitedAfterReport }) => {
     const pendingError = createErrorReply('change_pending', 'The membership change at index 7 is not complete yet');
-    service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pendingError : undefined);
+    service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaitedAfterReport() ? pendingError : undefined);
     const [addResult, promoteResult] = await Promise.all([
       run('member', 'add', '3', '127.0.0.1:8003'),
       run('member', 'promote', '3', '--timeout', '300'),
@@ -101,12 +99,12 @@ test.concurrent('a membership change waits for the one in progress, and reports 
     });
   }));
 
-test.concurrent('adding an existing member suggests that the node may have moved', () =>
+test.concurrent('adding an existing member prints what to do if the node has changed its address or lost its data', () =>
   withServer(async ({ service, run }) => {
     service.status = STATUS;
     service.intercept = ({ kind }) =>
       kind === 'changeMembers' ? createErrorReply('already_member', 'Node 3 is a member already') : undefined;
-    const remedy = 'If it has moved or lost its data: `oxide-kv member remove 3`, and add it again';
+    const remedy = 'If it has moved or lost its data, run `oxide-kv member remove 3`, and add it again';
     expect((await run('member', 'add', '3', '127.0.0.1:7003')).err).toBe(
       `oxide-kv: Node 3 is a member already, at 127.0.0.1:8003. ${remedy}\n`,
     );

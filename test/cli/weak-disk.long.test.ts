@@ -1,4 +1,4 @@
-/** Tests disks such as network drives and shared folders, which cannot sync directories or hold sockets. */
+/** Tests file systems that support neither fsync on directories nor Unix sockets, such as network drives and shared folders. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,11 +8,11 @@ import { findFreePorts } from '../support/ports.ts';
 import { CliProcess, runCli } from './processes.ts';
 import { requireLinux } from '../support/requirements.ts';
 
-const WARNING =
-  /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, and acknowledged writes with them$/gm;
+const NO_DIRECTORY_SYNC_WARNING =
+  /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, including acknowledged writes$/gm;
 
-/** The source of a library that is loaded before the C library, and fails the system calls that such a disk does not support. */
-const WEAK_DISK_SOURCE = `
+/** The source of an `LD_PRELOAD` library. It makes the system calls fail that such a file system does not support. */
+const PRELOAD_LIBRARY_SOURCE = `
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -30,12 +30,12 @@ int bind(int fd, const struct sockaddr *address, socklen_t length) {
 `;
 
 test(
-  'a disk without sockets or directory syncs is used with a warning, and its lock is never assumed to be stale',
+  'on a file system without Unix sockets or directory fsync, a server starts with a warning, and a second server does not take over its lock',
   requireLinux('cc'),
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
     onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-    writeFileSync(join(folder, 'weak.c'), WEAK_DISK_SOURCE);
+    writeFileSync(join(folder, 'weak.c'), PRELOAD_LIBRARY_SOURCE);
     execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
     const env = { LD_PRELOAD: join(folder, 'weak.so') };
     const data = join(folder, 'data');
@@ -50,7 +50,7 @@ test(
       onTestFinished(() => void server.child.kill('SIGKILL'));
       await server.waitForOutput(/leader in term \d/);
       // The warning appears once, however many nodes and failed syncs there are.
-      expect(server.err.match(WARNING), server.err).toHaveLength(1);
+      expect(server.err.match(NO_DIRECTORY_SYNC_WARNING), server.err).toHaveLength(1);
       expect(server.out).not.toContain('cannot sync');
       expect(await runCli(command, { env })).toMatchObject({
         exitStatus: 1,

@@ -87,7 +87,7 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
     expect(readAllFiles(fs)).toEqual(before);
   });
 
-  test('can have its keys read without a node, and without any change', () => {
+  test('can be read offline, and reading its keys changes no file', () => {
     const fs = createDisk(fixture, 'data/node-1');
     const before = readAllFiles(fs);
     const { identity, log } = inspectDirectory(fs, false);
@@ -107,7 +107,7 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
     expect(fs.openFileCount).toBe(0);
   });
 
-  test("opens in a node, which has exactly the fixture's keys before and after a restart", () => {
+  test("can be opened by a node, which then has exactly the fixture's keys, also after a restart", () => {
     const fs = createDisk(fixture, DIRECTORY);
     const directory = openDataDirectory({
       fs,
@@ -136,14 +136,14 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
   });
 });
 
-function nestTenTxns(create: (i: number) => Txn): Txn {
+function createTxnWithTenChildren(create: (i: number) => Txn): Txn {
   return createTxn(
     [],
     Array.from({ length: 10 }, (_, i) => create(i)),
   );
 }
 
-test('old log entries are replayed without the limit on visited keys, although the same request would now be rejected', () => {
+test('an old log entry is replayed even if it exceeds the current limit on the keys that a transaction may read', () => {
   const fixture = loadFixture('log-without-budget.json');
   const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
@@ -159,13 +159,13 @@ test('old log entries are replayed without the limit on visited keys, although t
   solo.runTurns();
   expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
 
-  const puts = nestTenTxns((i) =>
+  const puts = createTxnWithTenChildren((i) =>
     createTxn(
       [],
       Array.from({ length: 100 }, (_, j) => createPut(`k/${i}/${j}`, '')),
     ),
   );
-  const compares = nestTenTxns(() =>
+  const compares = createTxnWithTenChildren(() =>
     createTxn(
       Array.from({ length: 60 }, () => createUnchangedSinceCompare(createPrefixRange('k/'), 1000)),
       [],
@@ -177,7 +177,7 @@ test('old log entries are replayed without the limit on visited keys, although t
   expect(compareReplies).toMatchObject([{ result: { kind: 'rejected', reason: 'tooManyVisits' } }]);
 });
 
-test('a node recovers its vote, log and peers from the fixture of a cluster member, and continues with them', () => {
+test('a node recovers its vote, log and known peers from the fixture of a cluster member, and can then become leader', () => {
   const fixture = loadFixture('member-memory.json');
   const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
@@ -190,7 +190,7 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
   const solo = new SoloNode({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
-  // Node 2 presents the incarnation that the fixture has recorded. Node 3 presents a new one, as if it had lost its data
+  // Node 2 sends the data directory id that the fixture has recorded for it. Node 3 sends a new one, as if it had lost its data
   // directory.
   const knownPeerHello = {
     ...createHello(2),

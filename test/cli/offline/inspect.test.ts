@@ -1,4 +1,4 @@
-/** Tests `inspect` on data directories that are intact, torn, damaged at any byte, in use, or in a later format. */
+/** Tests `inspect` on data directories that are intact, end in a torn write, are damaged at any byte, or have a newer format. */
 import { describe, expect, test } from 'vitest';
 import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -36,7 +36,7 @@ function makeReadOnly(fs: FileSystem): FileSystem {
 }
 
 describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine %s', (kind) => {
-  test('reports the owner, log and checkpoint, and changes nothing', () => {
+  test("reports the node's identity, members and log, and changes nothing", () => {
     const fs = createDataDirectory(kind);
     const before = readAllFiles(fs);
     for (const verify of [false, true]) {
@@ -44,7 +44,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       expect(report).toMatchObject({
         path: DIRECTORY,
         format: 3,
-        identity: { cluster: 'test', nodeId: 1, incarnation: 'first-life' },
+        identity: { cluster: 'test', nodeId: 1, incarnation: 'directory1' },
         engine: kind,
         initialMembers: [1, 2, 3],
         members: { index: 4, text: 'n1 n2 n3' },
@@ -73,8 +73,8 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     const paths = listFiles(fs, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
-      // A manifest ends with a mark, an empty record that confirms the previous edit. No record follows that mark, so damage to
-      // it looks like a torn write.
+      // A manifest ends with an empty record that confirms that the previous edit is durable. Damage to this last record looks
+      // like a torn write, so its bytes are skipped.
       const skippedBytes = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
       const length = fs.peekFile(path).length - skippedBytes;
       const missedOffsets: number[] = [];
@@ -159,7 +159,7 @@ describe('inspect()', () => {
     expect(log?.lastIndex).toBe(10);
   });
 
-  test('lists leftover files, and reports files that do not belong there', () => {
+  test('lists obsolete and temporary files as leftovers, and reports unknown files as problems', () => {
     const fs = createDataDirectory('lsm');
     for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
       fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
@@ -176,7 +176,7 @@ describe('inspect()', () => {
     );
   });
 
-  test('reports a later format as unreadable, not as damaged', () => {
+  test('reports a newer format as unreadable, not as damaged', () => {
     const fs = createDataDirectory('memory');
     writeSealedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
     expect(inspectDirectory(fs, false).findings).toMatchObject([
@@ -196,7 +196,7 @@ describe('inspect()', () => {
     ]);
   });
 
-  test('random bytes in place of any file cause findings, and never an exception', () => {
+  test('never throws if a file is replaced with random bytes', () => {
     const random = new Random(20_261_123);
     for (let run = 0; run < 200; run++) {
       const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');
@@ -210,7 +210,7 @@ describe('inspect()', () => {
     }
   });
 
-  test('reports each file that it has read, with its size', () => {
+  test('yields the name and size of each file that it has read, to report progress', () => {
     const fs = createDataDirectory('lsm');
     const steps = [...inspect({ fs, path: DIRECTORY, verify: true })];
     expect(steps.map(({ file }) => file)).toEqual([
@@ -222,7 +222,7 @@ describe('inspect()', () => {
     for (const { file, bytes } of steps) expect(bytes).toBe(fs.peekFile(`${DIRECTORY}/${file}`).length);
   });
 
-  test('listNodeDirectories() finds a node, the nodes of a cluster in order, or nothing', () => {
+  test("listNodeDirectories() returns a node's own directory, a cluster's node directories sorted by id, or an empty list", () => {
     const fs = createDataDirectory('memory');
     expect(listNodeDirectories(DIRECTORY, fs)).toEqual([DIRECTORY]);
     expect(listNodeDirectories('data', fs)).toEqual([]);

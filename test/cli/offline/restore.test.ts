@@ -22,9 +22,9 @@ import { SoloNode } from '../../node/solo.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LONG } from '../../support/long.ts';
 
-const FILE = 'backup.snapshot';
-const NOON_MS = Date.UTC(2026, 6, 1, 12);
-const RESTORED_REVISION = computeRestoreRevision(9, NOON_MS);
+const BACKUP_FILE = 'backup.snapshot';
+const RESTORE_TIME_MS = Date.UTC(2026, 6, 1, 12);
+const RESTORED_REVISION = computeRestoreRevision(9, RESTORE_TIME_MS);
 const ALL_KEYS_QUERY = {
   kind: 'page',
   range: { start: '', end: undefined },
@@ -44,7 +44,10 @@ function createKeyValue(key: string, value: string, modRevision: number, overrid
   };
 }
 
-/** The sample data includes two keys with the same revision and a binary key. Lease -7 is in the backup, and lease 99 is not. */
+/**
+ * The sample data includes a binary key, and two keys with the same revision. The backup has a record for lease -7, but none for
+ * lease 99.
+ */
 const KEY_VALUES = [
   createKeyValue('apple', 'red', 7, { createRevision: 3, version: 4 }),
   createKeyValue('pear', 'green', 5, { lease: -7n }),
@@ -52,7 +55,9 @@ const KEY_VALUES = [
   createKeyValue('\xff', '', 2),
 ];
 
-/** Builds a file like that of `snapshot save`, with earlier versions and a deleted key. */
+/**
+ * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a deleted key.
+ */
 function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
   const defaults = { sub: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
@@ -84,7 +89,7 @@ function encodeWithChecksum(buckets: readonly BoltBucket[]): Uint8Array {
 
 function createDisk(bytes: Uint8Array): CrashFileSystem {
   const fs = new CrashFileSystem();
-  fs.overwriteFile(FILE, bytes);
+  fs.overwriteFile(BACKUP_FILE, bytes);
   return fs;
 }
 
@@ -96,7 +101,7 @@ function runToEnd<T>(work: Generator<ReadProgress, T>): T {
 }
 
 function verify(fs: CrashFileSystem): unknown {
-  const restorer = new BackupRestorer(FILE, fs);
+  const restorer = new BackupRestorer(BACKUP_FILE, fs);
   try {
     return runToEnd(restorer.verify());
   } finally {
@@ -104,8 +109,8 @@ function verify(fs: CrashFileSystem): unknown {
   }
 }
 
-function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON_MS): void {
-  const restorer = new BackupRestorer(FILE, fs);
+function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = RESTORE_TIME_MS): void {
+  const restorer = new BackupRestorer(BACKUP_FILE, fs);
   runToEnd(restorer.verify());
   const target = {
     directory: 'data',
@@ -155,7 +160,7 @@ function getLastWatchEvent(solo: SoloNode, after: number): WatchEvent | undefine
 }
 
 describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (engine) => {
-  test('has all keys with their revisions and leases, and continues from there', () => {
+  test('has all keys with their revisions and leases, and accepts new writes that survive a restart', () => {
     const fs = createDisk(buildEtcdBackup(KEY_VALUES));
     restore(fs, engine);
     expect(fs.openFileCount).toBe(0);
@@ -187,7 +192,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     KEY_VALUES[3] = createKeyValue('\xff', '', 2);
   });
 
-  test('accepts keys with a time to live, which expire after their node restarts', () => {
+  test('accepts new keys with a time to live, which still expire after a restart', () => {
     const fs = createDisk(buildEtcdBackup(KEY_VALUES));
     restore(fs, engine);
     const solo = startNode(fs, engine);
@@ -216,7 +221,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
 });
 
 test('two stores restored from one backup share no revision, and each rejects a watch from a revision of the other', () => {
-  const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
+  const [first, second] = [RESTORE_TIME_MS, RESTORE_TIME_MS + 2].map((epochMs) => {
     const fs = createDisk(buildEtcdBackup(KEY_VALUES));
     restore(fs, 'memory', epochMs);
     return startNode(fs, 'memory');
@@ -235,8 +240,8 @@ test('two stores restored from one backup share no revision, and each rejects a 
   });
 });
 
-test('revisions do not go back when the clock does', () => {
-  const savedRevision = computeRestoreRevision(9, NOON_MS) + 1000;
+test('the revision of a restored store increases even if the system clock was set back', () => {
+  const savedRevision = computeRestoreRevision(9, RESTORE_TIME_MS) + 1000;
   expect(computeRestoreRevision(savedRevision, 0)).toBeGreaterThan(savedRevision + 1_000_000);
 });
 
@@ -256,7 +261,7 @@ test('revisions keep growing and stay within 14 digits, however often and from w
   const random = new Random('restores');
   const backupRevisions = [1];
   let newestRevision = 1;
-  for (let nowMs = NOON_MS; nowMs < Date.UTC(2056, 0);) {
+  for (let nowMs = RESTORE_TIME_MS; nowMs < Date.UTC(2056, 0);) {
     const restoreRevision = computeRestoreRevision(random.pick([newestRevision, random.pick(backupRevisions)]), nowMs);
     expect(restoreRevision).toBeGreaterThan(newestRevision);
     expect(restoreRevision).toBeLessThan(1e14);
@@ -267,10 +272,10 @@ test('revisions keep growing and stay within 14 digits, however often and from w
   }
 });
 
-test('a backup whose revision is ahead of the clock-based revision still gets a higher revision at each restore', () => {
-  const first = computeRestoreRevision(5e13, NOON_MS);
+test('a backup whose revision exceeds the one computed from the current time still gets a higher revision at each restore', () => {
+  const first = computeRestoreRevision(5e13, RESTORE_TIME_MS);
   expect(first).toBeGreaterThan(5e13);
-  expect(computeRestoreRevision(5e13, NOON_MS + 1000)).toBeGreaterThan(first);
+  expect(computeRestoreRevision(5e13, RESTORE_TIME_MS + 1000)).toBeGreaterThan(first);
   expect(first).toBeLessThan(5.1e13);
 });
 
@@ -306,7 +311,7 @@ describe('the database file of an etcd member', () => {
     });
   });
 
-  test('with random changes is either rejected as corrupt, or gives a store that starts', LONG, () => {
+  test('is either rejected as corrupt or restored to a working store after random bytes were changed', LONG, () => {
     const random = new Random('mutations');
     const usedOffsets = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
     const outcomes = new Set<string>();

@@ -26,7 +26,7 @@ export function createDataDirectory(kind: 'memory' | 'lsm'): CrashFileSystem {
   return fs;
 }
 
-/** Writes the contents of {@link createDataDirectory} to any file system. */
+/** Writes the same files as {@link createDataDirectory}, but to the given file system and path. */
 export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'lsm'): void {
   openDataDirectory({
     fs,
@@ -34,11 +34,11 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
     cluster: 'test',
     nodeId: 1,
     engine: kind,
-    createDirectoryId: () => 'first-life',
+    createDirectoryId: () => 'directory1',
   });
   new PeerStore(fs, path, [1, 2, 3]).record(2, {
     since: 0,
-    incarnation: 'life-of-2',
+    incarnation: 'dir-of-n2',
     generation: 1,
     age: 0,
     run: 7,
