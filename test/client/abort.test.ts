@@ -1,4 +1,4 @@
-/** Tests the abort signals of callers. One signal may be long-lived, and may cancel many calls at once. */
+/** Tests how client calls handle an `AbortSignal`. One signal may be long-lived, and may cancel many calls at once. */
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { runAbortable } from '../../src/client/abort.ts';
@@ -8,7 +8,7 @@ useFakeTimers();
 
 const hangForever = (): Promise<never> => new Promise(() => {});
 
-test('all calls on a signal share one listener, which is removed when the last call ends', async () => {
+test('all calls with the same signal share one listener, which is removed when the last call ends', async () => {
   const { signal } = new AbortController();
   const resolvers: (() => void)[] = [];
   const work = (): Promise<void> => new Promise((resolve) => void resolvers.push(resolve));
@@ -34,5 +34,5 @@ test('a signal aborts a watch that is waiting for an unreachable store', async (
   await advanceTime();
   controller.abort('enough');
   await advanceTime();
-  expect(next.value).toBe('enough');
+  expect(next.state).toBe('enough');
 });

@@ -4,7 +4,7 @@ import { Dispatcher } from '../../src/client/dispatcher.ts';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { NEWEST_REVISION_QUERY } from '../../src/kv/operation.ts';
 
-test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {
+test('abandon() visits only the requests of the given owner, so thousands of watches can end at once', async () => {
   const OWNER_COUNT = 100;
   const dispatcher = new Dispatcher(new PortTransport());
   onTestFinished(() => dispatcher.close());

@@ -5,12 +5,12 @@ import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';
 
 useFakeTimers();
 
-/** Waits in the queues of `keys`. `hasAcquired()` tells whether the wait is over, and `release()` leaves the queues. */
+/** Joins the queue of each key. `hasAcquired()` returns whether all keys are acquired, and `release()` releases them. */
 function enqueue(
   queues: KeyQueues,
   ...keys: readonly string[]
 ): { readonly hasAcquired: () => boolean; release: () => void } {
-  const waiter = { hasAcquired: () => outcome.value !== undefined, release: () => {} };
+  const waiter = { hasAcquired: () => outcome.state !== undefined, release: () => {} };
   const outcome = new Outcome(queues.acquire(keys, FAKE_CLOCK).then((release) => (waiter.release = release)));
   return waiter;
 }
@@ -35,7 +35,7 @@ test('transactions on the same keys run in call order, and those on other keys d
   expect(getAcquiredFlags()).toEqual([true, true, true, true]);
 });
 
-test('the queue stops waiting for a transaction that takes too long', async () => {
+test('a transaction stops waiting if the one ahead of it takes too long', async () => {
   const queues = new KeyQueues();
   const slow = enqueue(queues, 'a');
   await advanceTime();

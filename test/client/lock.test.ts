@@ -1,4 +1,4 @@
-/** Tests how a lock handles pauses, and responses that come late or never, against a fake store. */
+/** Tests `lock()` against a fake node, with process pauses and with late or lost responses. */
 import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
@@ -11,39 +11,39 @@ useFakeTimers();
 const TTL_MS = 9000;
 
 /** A client that requests the lock "job". */
-class Holder {
+class LockClient {
   readonly port = new FakePort();
   /** How long the client's process has been paused. Its clock advances during a pause, but its timers do not. */
   pausedMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
 
-  static async start(): Promise<Holder> {
-    const holder = new Holder();
+  static async start(): Promise<LockClient> {
+    const lockClient = new LockClient();
     const transport = new PortTransport();
-    const clock = { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + holder.pausedMs };
+    const clock = { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + lockClient.pausedMs };
     const client = new StoreClient(transport, { clock, timeoutMs: 60_000 });
-    transport.attach(1, holder.port);
+    transport.attach(1, lockClient.port);
     transport.setLeader(1);
     const holdForever = (signal: AbortSignal, token: number): Promise<never> => {
-      Object.assign(holder, { signal, token });
+      Object.assign(lockClient, { signal, token });
       return new Promise(() => {});
     };
     void client.lock('job', holdForever, { ttlMs: TTL_MS });
-    await openSession(holder.port);
-    return holder;
+    await openSession(lockClient.port);
+    return lockClient;
   }
 
   /** The last transaction that the client sent. */
-  get txn(): Txn {
+  get lastTxn(): Txn {
     const { request } = this.port.lastRequest;
     if (request.kind === 'operation' && request.operation.kind === 'txn') return request.operation;
     throw new Error(`Expected a transaction, got ${request.kind}`);
   }
 
   /**
-   * Responds that the last transaction succeeded. With `foundKeyValues`, responds that its comparison failed and it read those
-   * key-values.
+   * Responds that the last transaction succeeded. If `foundKeyValues` is given, responds instead that the comparison failed, and
+   * that the failure branch read these key-values.
    */
   async respond(revision: number, foundKeyValues?: readonly KeyValue[]): Promise<void> {
     const keyValues = foundKeyValues ?? [];
@@ -56,64 +56,64 @@ class Holder {
 }
 
 test('the signal of a lock that expired during a pause is aborted as soon as the process resumes', async () => {
-  const holder = await Holder.start();
-  await holder.respond(5);
-  expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
-  holder.pausedMs = TTL_MS;
-  expect(() => holder.signal?.throwIfAborted()).toThrow('The lock is lost: it could not be renewed in time');
-  expect(holder.signal?.aborted).toBe(true);
+  const lockClient = await LockClient.start();
+  await lockClient.respond(5);
+  expect([lockClient.token, lockClient.signal?.aborted]).toEqual([5, false]);
+  lockClient.pausedMs = TTL_MS;
+  expect(() => lockClient.signal?.throwIfAborted()).toThrow('The lock is lost: it could not be renewed in time');
+  expect(lockClient.signal?.aborted).toBe(true);
 });
 
 test('a lock is renewed after a third of its TTL, and its signal is aborted two thirds of a TTL after the last renewal', async () => {
-  const holder = await Holder.start();
-  await holder.respond(5);
-  let abortedMs = Infinity;
-  holder.signal?.addEventListener('abort', () => (abortedMs = performance.now()));
+  const lockClient = await LockClient.start();
+  await lockClient.respond(5);
+  let abortedAtMs = Infinity;
+  lockClient.signal?.addEventListener('abort', () => (abortedAtMs = performance.now()));
   await advanceTime(TTL_MS / 2);
-  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
-  const renewedMs = performance.now();
-  await holder.respond(6);
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  const renewedAtMs = performance.now();
+  await lockClient.respond(6);
   await advanceTime(TTL_MS / 2);
-  expect(abortedMs).toBe(Infinity);
+  expect(abortedAtMs).toBe(Infinity);
   await advanceTime(TTL_MS);
-  expect(abortedMs - renewedMs).toBeGreaterThan(TTL_MS / 3);
-  expect(abortedMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
+  expect(abortedAtMs - renewedAtMs).toBeGreaterThan(TTL_MS / 3);
+  expect(abortedAtMs - renewedAtMs).toBeLessThan(TTL_MS * 0.8);
 });
 
 test('a lock is renewed before it is used if the response that granted it arrived late', async () => {
-  const holder = await Holder.start();
+  const lockClient = await LockClient.start();
   await advanceTime(TTL_MS);
-  await holder.respond(5);
-  expect(holder.signal).toBeUndefined();
-  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
-  await holder.respond(6);
-  expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
+  await lockClient.respond(5);
+  expect(lockClient.signal).toBeUndefined();
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  await lockClient.respond(6);
+  expect([lockClient.token, lockClient.signal?.aborted]).toEqual([5, false]);
 });
 
 test('recognizes a lock that was acquired by an attempt whose response was lost', async () => {
-  const holder = await Holder.start();
-  const [put] = holder.txn.success;
+  const lockClient = await LockClient.start();
+  const [put] = lockClient.lastTxn.success;
   const value = put?.kind === 'put' ? fromLatin1(put.value) : new Uint8Array();
-  const frameCount = holder.port.frames.length;
+  const frameCount = lockClient.port.frames.length;
   await advanceTime(61_000);
-  expect(holder.port.frames.length).toBeGreaterThan(frameCount);
-  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 0)]);
+  expect(lockClient.port.frames.length).toBeGreaterThan(frameCount);
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 0)]);
   const keyValue = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
-  await holder.respond(8, [keyValue]);
-  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  await lockClient.respond(8, [keyValue]);
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
   // The lock has expired just before the renewal.
-  await holder.respond(9, []);
-  expect(holder.txn.compares).toEqual([createLockTokenCompare('job', 0)]);
-  await holder.respond(10);
-  expect(holder.token).toBe(10);
+  await lockClient.respond(9, []);
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 0)]);
+  await lockClient.respond(10);
+  expect(lockClient.token).toBe(10);
 });
 
 test('waits, without polling, for a lock that another client holds', async () => {
-  const holder = await Holder.start();
-  const { port } = holder;
+  const lockClient = await LockClient.start();
+  const { port } = lockClient;
   const value = encodeUtf8('another');
   const keyValue = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
-  await holder.respond(7, [keyValue]);
+  await lockClient.respond(7, [keyValue]);
   const frameCount = port.frames.length;
   await advanceTime(60_000);
   expect(port.frames).toHaveLength(frameCount);
@@ -125,6 +125,6 @@ test('waits, without polling, for a lock that another client holds', async () =>
   });
   await advanceTime();
   expect(port.watchItems).toMatchObject([{ kind: 'watch' }, { kind: 'cancel', id: 1 }]);
-  await holder.respond(10);
-  expect(holder.token).toBe(10);
+  await lockClient.respond(10);
+  expect(lockClient.token).toBe(10);
 });

@@ -1,4 +1,4 @@
-/** Tests how the remote transport discovers members and stays with one cluster. */
+/** Tests that the remote transport refreshes its member list, and never switches to another cluster. */
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -11,7 +11,7 @@ import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer
 
 afterEach(closeAll);
 
-test('close() stops refreshing the members, even while a status request is in flight', async () => {
+test('close() stops refreshing the member list, even while a status request is in flight', async () => {
   const setTimeoutSpy = vi.spyOn(timers, 'setTimeout');
   const clearTimeoutSpy = vi.spyOn(timers, 'clearTimeout');
   syncBuiltinESMExports();
@@ -35,10 +35,10 @@ test('close() stops refreshing the members, even while a status request is in fl
 });
 
 /** Creates a fake node of a cluster. Its status names no other node that a client could connect to. */
-function createFakeNode(cluster: string, status: Partial<NodeStatus> = {}): FakeService {
+function createFakeNode(clusterId: string, status: Partial<NodeStatus> = {}): FakeService {
   const node = new FakeService();
-  node.summary.cluster = cluster;
-  node.status = { ...STATUS, cluster, members: [], ...status };
+  node.summary.cluster = clusterId;
+  node.status = { ...STATUS, cluster: clusterId, members: [], ...status };
   return node;
 }
 
@@ -83,7 +83,7 @@ describe('a client of one cluster', () => {
     expect([blue.writeCount, green.requests]).toEqual([2, []]);
   });
 
-  test('notices that another cluster has taken over its endpoint, and opens no watch there', async () => {
+  test('detects that its endpoint now belongs to another cluster, and opens no watch there', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
     const kv = await connectWithRetries(getServerEndpoint(server), { timeoutMs: 1_000 });

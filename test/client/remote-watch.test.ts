@@ -9,7 +9,7 @@ const VALUE = Buffer.from('v');
 /** Creates a node that sends each watch one change, right after the watch's start revision. */
 function createNodeWithOneChange(): FakeService {
   const service = new FakeService();
-  service.nextWatchEvent = ({ after = 0 }, count) => {
+  service.nextWatchEvent = ({ after = 0 }, pollCount) => {
     const revision = after + 1;
     const keyValue = {
       key: 'k',
@@ -19,7 +19,7 @@ function createNodeWithOneChange(): FakeService {
       lease: 0n,
       value: VALUE,
     };
-    return count === 0 ? { kind: 'changes', revision, changes: [{ ...keyValue, previous: keyValue }] } : undefined;
+    return pollCount === 0 ? { kind: 'changes', revision, changes: [{ ...keyValue, previous: keyValue }] } : undefined;
   };
   return service;
 }

@@ -24,7 +24,7 @@ class TwoKeysPerPageStore {
   }
 }
 
-test('continues after each page, at the revision of the first page', async () => {
+test('reads all later pages at the revision of the first page', async () => {
   const store = new TwoKeysPerPageStore();
   const keys: string[] = [];
   for await (const { key } of store.scan()) keys.push(toLatin1(key));
@@ -70,7 +70,7 @@ test('sends nothing until it is awaited, and reads once however often it is awai
   expect(store.queries).toHaveLength(1);
 });
 
-test('fails with the reason when its revision has been compacted', async () => {
+test('reports the compacted revision if its own revision has been compacted', async () => {
   const rejection = { kind: 'rejected', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
   const scan = new PagedScan(() => readPages(async () => rejection, createPrefixRange('k')));
   await expect(scan).rejects.toMatchObject({

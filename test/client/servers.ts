@@ -16,7 +16,7 @@ export function closeLater(resource: Closable): void {
   openResources.push(resource);
 }
 
-/** Closes everything that a test has opened, the newest first. */
+/** Closes all registered resources, in reverse order of registration. */
 export async function closeAll(): Promise<void> {
   for (const each of openResources.toReversed()) await each.close();
   openResources = [];

@@ -103,7 +103,7 @@ describe('authentication with etcd', () => {
     });
   });
 
-  test('is required by an etcd that has users, and is rejected for an Oxide-KV node', async () => {
+  test('is required if etcd has authentication enabled, and is not supported by an Oxide-KV node', async () => {
     const etcd = await FakeEtcd.open(() => {
       throw new EtcdError('invalidArgument', 'etcdserver: user name is empty');
     });
@@ -171,14 +171,14 @@ describe('a write to an etcd', () => {
   });
 });
 
-test('an etcd that issues no token because it has no leader is not mistaken for another program', async () => {
+test('connects to an etcd that cannot issue a token because it has no leader', async () => {
   const etcd = await FakeEtcd.open(() => {
     throw new EtcdError('unavailable', NO_LEADER);
   });
   const client = await connectClient(etcd, { user: 'ann', password: 'secret' });
   expect(await client.status()).toMatchObject({ version: 'etcd 3.5.0' });
   expect(translateFailure({ kind: 'failed', code: 14, message: NO_LEADER }, false)).toEqual(
-    createErrorReply('unavailable', 'The etcd has no leader: a majority of its members must run'),
+    createErrorReply('unavailable', 'The etcd cluster has no leader: a majority of its members must be running'),
   );
 });
 
@@ -200,7 +200,7 @@ const listStartRevisions = (etcd: FakeEtcd): readonly unknown[] =>
   etcd.calls.flatMap(({ request }) => getValueAtPath(request, 'create_request', 'start_revision') ?? []);
 
 describe('a watch on etcd', () => {
-  test('resumes after the last change received, even in the middle of a fragmented response or far behind the current revision', async () => {
+  test('resumes after the last complete revision received, even if a fragmented response was cut off or the current revision is far ahead', async () => {
     const etcd = await FakeEtcd.open(({ request, send }) => {
       const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
@@ -223,7 +223,7 @@ describe('a watch on etcd', () => {
     expect(listStartRevisions(etcd)).toEqual([5, 6]);
   });
 
-  test('is cancelled at the member while its reader is slow, and resumes after the buffered changes', async () => {
+  test('is canceled on the server while its consumer is slow, and resumes after the buffered changes', async () => {
     const largeValue = 'x'.repeat(600_000);
     const etcd = await FakeEtcd.open(({ request, send }) => {
       const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
@@ -259,7 +259,7 @@ describe('a watch on etcd', () => {
   });
 });
 
-test('a client that reaches an etcd with the Oxide-KV protocol explains how to connect to an etcd', async () => {
+test('a client that connects to etcd without the etcd:// prefix is told to add it', async () => {
   const etcd = await FakeEtcd.open(() => undefined);
   const address = etcd.endpoint.replace('etcd://', '');
   await expect(connect(address)).rejects.toThrow(

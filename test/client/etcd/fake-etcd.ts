@@ -22,7 +22,7 @@ const CODECS: Readonly<Record<string, readonly [AnyCodec, AnyCodec]>> = {
 const RESPONSE_HEADERS = encodeFields([{ name: ':status', value: '200' }]);
 const STATUS_FIELDS = { header: { cluster_id: 7n, member_id: 1n, revision: 1 }, leader: 1n };
 
-/** A received call, which may get more than one response. */
+/** A request that the fake has received. On a watch stream, `send` may be called more than once. */
 interface ReceivedCall {
   readonly method: string;
   readonly request: unknown;

@@ -1,6 +1,6 @@
 /**
- * Tests the costs of a sharded transaction: log entries, round trips until the response, and how long a dead client blocks
- * others.
+ * Tests the costs of a sharded transaction: the number of log entries, the number of round trips, and how long a dead client
+ * blocks other clients.
  */
 import { describe, expect, test } from 'vitest';
 import type { TransactionAttempt } from '../../../src/client/transaction.ts';
@@ -14,10 +14,7 @@ function createShards(): VirtualShards {
   return new VirtualShards(2, () => REQUEST_MS);
 }
 
-/**
- * Creates a client that puts each key on the shard that the key's first character names. The client dies after
- * `writesBeforeDeath` writes.
- */
+/** Creates a client that uses the first digit of a key as its shard number. The client dies after `writesBeforeDeath` writes. */
 function createClient(shards: VirtualShards, name: string, writesBeforeDeath?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(shards.createHosts(writesBeforeDeath).entries()), {
     findShard: ({ start }) => Number(start[0]),
@@ -38,7 +35,7 @@ describe('a transaction over shards', () => {
     expect(shards.entryCount).toBe(1);
   });
 
-  test('that writes to two shards costs three log entries, and two round trips until its response', async () => {
+  test('that writes to two shards costs three log entries, and returns after two round trips', async () => {
     const shards = createShards();
     const carl = createClient(shards, 'carl');
     await shards.run(() => carl.transact(writeKeys('0a', '1a')));

@@ -1,4 +1,4 @@
-/** Formats and hashes the events of the model. */
+/** Formats and hashes the requests, responses and key-values of the model in model.ts. */
 import type { KeyValue, Txn, TxnResult } from '../../../src/kv/operation.ts';
 import { toLatin1 } from '../../../src/lib/bytes.ts';
 
@@ -24,7 +24,7 @@ export function formatTxn({ compares, success }: Txn): string {
 
 const ID_CACHE = new WeakMap<KeyValue, string>();
 
-/** Returns a string that identifies a key-value, also across runs. */
+/** Returns a string that identifies a key-value by its content, so that the states of different runs can be compared. */
 export function identifyKeyValue(keyValue: KeyValue): string {
   const id = ID_CACHE.get(keyValue) ?? `${keyValue.key}@${keyValue.modRevision}=${toLatin1(keyValue.value)}`;
   ID_CACHE.set(keyValue, id);

@@ -1,6 +1,6 @@
 /**
- * Tests how clients mark new clusters as the shards of one store, by writing a shard id to each
- * (src/client/sharding/shard-ids.ts). Marking must work even if clients die or are given different lists of clusters.
+ * Tests how clients initialize new clusters as the shards of one store, by writing a shard number to each cluster
+ * (src/client/sharding/shard-ids.ts). This must work even if clients die or are given different lists of clusters.
  */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
@@ -10,8 +10,8 @@ import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { VirtualShards } from './virtual-shards.ts';
 
-/** The lists of shards that clients use, as indexes into three clusters. */
-const SHARD_LISTS: readonly (readonly number[])[] = [
+/** The cluster lists that the clients are given. Each number is the index of a cluster. */
+const CLUSTER_LISTS: readonly (readonly number[])[] = [
   [0, 1],
   [1, 0],
   [1, 2],
@@ -36,7 +36,10 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-/** Resolves with whether these clusters are shards of one store. It never resolves if the client dies. */
+/**
+ * Runs shard discovery on the clusters whose indexes are in `list`, and resolves with whether the list was accepted. The promise
+ * never settles if the client dies.
+ */
 async function tryDiscoverShards(
   simulation: VirtualShards,
   clusters: readonly TransactionHost[],
@@ -56,7 +59,7 @@ async function tryDiscoverShards(
 
 const formatList = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
 
-test('at whichever step a client dies, the next client finishes marking the shards', async () => {
+test('if a client dies at any step of initializing the shards, the next client completes the initialization', async () => {
   const didFinish: boolean[] = [];
   for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++) {
     const simulation = new VirtualShards(3, () => 5);
@@ -73,10 +76,10 @@ test('at whichever step a client dies, the next client finishes marking the shar
 });
 
 function failAsUnavailable(): Promise<never> {
-  return Promise.reject(new OxideError('unavailable', 'It is down'));
+  return Promise.reject(new OxideError('unavailable', 'The cluster is down'));
 }
 
-test('while one cluster is unreachable, discovery either gets its shard number from the other clusters or fails', async () => {
+test('while one cluster is unreachable, discovery either learns that cluster’s shard number from the others or fails', async () => {
   const didSucceed: boolean[] = [];
   for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++)
     for (const downIndex of [0, 1, 2]) {
@@ -105,13 +108,13 @@ test('while one cluster is unreachable, discovery either gets its shard number f
   expect(new Set(didSucceed)).toEqual(new Set([false, true]));
 });
 
-test('concurrent clients agree on the shards, and conflicting shard lists leave no cluster unusable', async () => {
+test('concurrent clients agree on the shards, and every cluster stays usable even if their cluster lists conflict', async () => {
   for (let seed = 1; seed <= scaleIterations(450); seed++) {
     randomState = seed;
     const simulation = new VirtualShards(4, () => 1 + randomBelow(20));
     const acceptedLists: string[] = [];
     const runClient = async (): Promise<void> => {
-      const list = at(SHARD_LISTS, randomBelow(SHARD_LISTS.length));
+      const list = at(CLUSTER_LISTS, randomBelow(CLUSTER_LISTS.length));
       const writesBeforeDeath = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
       if (await tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), list))
         acceptedLists.push(formatList(list));
@@ -119,7 +122,7 @@ test('concurrent clients agree on the shards, and conflicting shard lists leave 
     await simulation.run(() => Promise.all([runClient(), runClient(), runClient()]));
     for (const cluster of [0, 1, 2]) {
       const findAcceptedList = async (): Promise<void> => {
-        for (const list of [...SHARD_LISTS, [cluster, 3]])
+        for (const list of [...CLUSTER_LISTS, [cluster, 3]])
           if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createHosts(), list)))
             return void acceptedLists.push(formatList(list));
       };

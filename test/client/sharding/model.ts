@@ -18,8 +18,8 @@ export const KEYS = ['a', 'b', 'c', 'd'];
 const STEPS_MAX = 2000;
 
 /**
- * An action is either a transaction or a sweep, which garbage-collects the locks and coordinator records of dead clients. Writing
- * undefined deletes a key, and values that start with `ttl` may expire.
+ * An action is either a transaction or a sweep. A sweep garbage-collects the locks and coordinator records of dead clients. In a
+ * transaction, writing undefined deletes the key, and a key whose value starts with `ttl` may expire.
  */
 export type Action =
   | {
@@ -58,11 +58,14 @@ type PendingEvent =
 type PendingRequest = Extract<PendingEvent, { readonly kind: 'read' | 'write' }>;
 type LateRequest = Pick<PendingRequest, 'shard' | 'txn'>;
 
-/** A possible next step of the model. `isLate` means that the request is still in transit when its client times out or dies. */
+/**
+ * A possible next step of the model. `complete` fires a timer, or applies a request and delivers its response. `isLate` means
+ * that the request is still in transit when its client times out or dies. `deliverLate` applies such a request.
+ */
 export type Transition =
-  | { readonly kind: 'proceeds'; readonly pending: PendingEvent }
+  | { readonly kind: 'complete'; readonly pending: PendingEvent }
   | { readonly kind: 'times out' | 'dies'; readonly pending: PendingRequest; readonly isLate: boolean }
-  | { readonly kind: 'arrives'; readonly lateRequest: LateRequest }
+  | { readonly kind: 'deliverLate'; readonly lateRequest: LateRequest }
   | { readonly kind: 'expires'; readonly key: string };
 
 export interface ModelOptions {
@@ -71,8 +74,8 @@ export interface ModelOptions {
   readonly faultsMax?: number;
   readonly expiriesMax?: number;
   /**
-   * Limits the attempts of a transaction. Setting it also makes the clients' clocks run faster, so that a client aborts another
-   * client's undecided transaction the first time that it checks on it, instead of the third time.
+   * The maximum number of attempts per transaction. If it is set, the clients' clocks also run faster, which keeps runs short: a
+   * blocked client then aborts the blocking transaction after checking its state once, instead of three times.
    */
   readonly attemptsMax?: number;
   /** The protocol under test. */
@@ -84,7 +87,7 @@ export interface ModelOptions {
 export class Model {
   readonly shards: readonly ModelShard[];
   readonly history: ObservedTransaction[] = [];
-  /** Describes what has happened, one line per step. */
+  /** One function per step, which formats a description of that step. */
   readonly trace: (() => string)[] = [];
   readonly #options: ModelOptions;
   readonly #pick: (transitions: readonly Transition[]) => Transition;
@@ -117,14 +120,15 @@ export class Model {
     await this.#runSteps(this.#pick);
     await this.#readAllKeys('final read');
     if (this.#lateRequests.length > 0) {
-      for (const { shard, txn } of this.#lateRequests.splice(0)) this.#apply('much later', shard, txn);
+      for (const { shard, txn } of this.#lateRequests.splice(0))
+        this.#apply('late request after the final read', shard, txn);
       await this.#readAllKeys('read after late writes');
     }
     if (!isSerializable(this.history)) throw new ProtocolViolation('Not strictly serializable');
   }
 
   /** Checks that only user data is left after three sweeps. The first sweep may have to abort a transaction. */
-  async checkGarbage(): Promise<void> {
+  async checkNoGarbageRemains(): Promise<void> {
     await this.#runWithoutFaults('sweep', ['sweep', 'sweep', 'sweep']);
     for (const { keyValues } of this.shards)
       for (const key of keyValues.keys())
@@ -205,7 +209,7 @@ export class Model {
         if (hadNoEffect) Object.assign(observed, { reads: [], writes: [] });
       }
       const describeOutcome = (): string =>
-        `${observed.name} ${observed.isCommitted ? 'done' : 'failed'}: read ${formatJson(observed.reads)} wrote ${formatJson(observed.writes)}`;
+        `${observed.name} ${observed.isCommitted ? 'committed' : 'failed'}: read ${formatJson(observed.reads)} wrote ${formatJson(observed.writes)}`;
       this.trace.push(describeOutcome);
     }
   }
@@ -231,7 +235,7 @@ export class Model {
   }
 
   #listTransitions(): readonly Transition[] {
-    const transitions: Transition[] = this.#pending.map((pending) => ({ kind: 'proceeds', pending }));
+    const transitions: Transition[] = this.#pending.map((pending) => ({ kind: 'complete', pending }));
     if (this.#faultsLeft > 0)
       for (const pending of this.#pending) {
         if (pending.kind === 'timer') continue;
@@ -240,7 +244,7 @@ export class Model {
           if (pending.kind === 'write') transitions.push({ kind, pending, isLate: true });
         }
       }
-    for (const lateRequest of this.#lateRequests) transitions.push({ kind: 'arrives', lateRequest });
+    for (const lateRequest of this.#lateRequests) transitions.push({ kind: 'deliverLate', lateRequest });
     if (this.#expiriesLeft > 0)
       for (const key of KEYS)
         if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true)
@@ -250,9 +254,9 @@ export class Model {
 
   #applyTransition(transition: Transition): void {
     if (transition.kind === 'expires') return this.#expire(transition.key);
-    if (transition.kind === 'arrives') {
+    if (transition.kind === 'deliverLate') {
       this.#lateRequests.splice(this.#lateRequests.indexOf(transition.lateRequest), 1);
-      return void this.#apply('late', transition.lateRequest.shard, transition.lateRequest.txn);
+      return void this.#apply('late request', transition.lateRequest.shard, transition.lateRequest.txn);
     }
     const { pending } = transition;
     const { client } = pending;
@@ -262,7 +266,7 @@ export class Model {
       return pending.resolve();
     }
     if (client.currentTransaction?.startStep === Infinity) client.currentTransaction.startStep = ++this.#step;
-    if (transition.kind === 'proceeds') {
+    if (transition.kind === 'complete') {
       const result = this.#apply(client.name, pending.shard, pending.txn);
       this.#recordResponse(client, () => `${pending.shard}${pending.kind}${identifyResponse(result)}`);
       return pending.resolve(result);
@@ -295,7 +299,7 @@ export class Model {
   #apply(actor: string, shard: number, txn: Txn): ReturnType<ModelShard['run']> {
     this.#step += 1;
     const result = at(this.shards, shard).run(txn);
-    this.trace.push(() => `${actor}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${formatTxn(txn)}`);
+    this.trace.push(() => `${actor}, shard ${shard} ${result.succeeded ? 'succeeded' : 'FAILED'}: ${formatTxn(txn)}`);
     return result;
   }
 
@@ -331,8 +335,7 @@ export class Model {
 
   /**
    * Hashes the state, so that two runs with the same hash have the same possible continuations. A client's state is determined by
-   * the responses that it has received. Of the history, only the real-time order of the transactions matters, not their step
-   * numbers.
+   * the responses that it has received. The hash includes the real-time order of the transactions, but not their step numbers.
    */
   #hashState(): number {
     const order = this.history.flatMap(({ name, endStep }) =>

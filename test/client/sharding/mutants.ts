@@ -9,7 +9,7 @@ export interface ProtocolMutant {
   readonly description: string;
   readonly line: string;
   readonly replacement: string;
-  /** The name of the small scenario that exposes the mutant. If this is empty, a random search finds the bug. */
+  /** The name of the scenario that exposes the mutant. If the name is empty, a random search is used instead. */
   readonly scenarioName: string;
 }
 
@@ -28,7 +28,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
     'a reader and a writer',
   ),
   mutant(
-    'compares only the keys that it writes: write skew',
+    'validates only the keys that it writes, which allows write skew',
     'part.compares.push(compareModRevision(key, revision));',
     'part.compares.push(...(writes.has(key) ? [compareModRevision(key, revision)] : []));',
     'write skew',
@@ -52,7 +52,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
     'a reader and a writer',
   ),
   mutant(
-    'assumes that a key was absent all the time because it was absent in two reads',
+    'assumes that a key stayed absent between two reads that both found it absent',
     'if (otherPartWithAbsentKeys !== undefined || attempt > 3)',
     'if (attempt > 3)',
     'a or b always exists',
@@ -64,7 +64,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
     'a key that expires',
   ),
   mutant(
-    'reuses the number of a transaction after a rejection',
+    'reuses a transaction number after a failed prepare phase',
     'this.#idleCoordinators.push(id);',
     'this.#idleCoordinators.push({ ...id, number: id.number - 1 });',
   ),
@@ -85,12 +85,12 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
     'if (false) {',
   ),
   mutant(
-    'sweeps records whose locks still exist',
+    'deletes a coordinator record whose locks still exist',
     'const locks = await readFromAllShards(LOCK_PREFIX);',
     'const locks = [];',
   ),
   mutant(
-    'sweeps records that are in use',
+    'deletes a coordinator record that is still in use',
     'createTxn([compareModRevision(key, revision)], [createDelete(key)])',
     'createTxn([], [createDelete(key)])',
     'a concurrent sweep',

@@ -1,14 +1,17 @@
-/** Searches for a run of the model in which the protocol goes wrong, either at random or exhaustively in a small scenario. */
+/**
+ * Searches for a run of the model in which two-phase commit is incorrect. The search is either random, or exhaustive within a
+ * small scenario.
+ */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './format.ts';
 import { type Action, type Transition, ProtocolViolation, Model, type ModelOptions } from './model.ts';
 
 /** Returns a number from 0 to `bound - 1`. */
-type Choose = (bound: number) => number;
+type RandomBelow = (bound: number) => number;
 type Writes = Exclude<Action, 'sweep'>['writes'];
 
 export interface SearchResult {
-  readonly runs: number;
+  readonly runCount: number;
   /** The failure, or undefined if there was none. */
   readonly error?: unknown;
   readonly model?: Model;
@@ -16,7 +19,7 @@ export interface SearchResult {
 }
 
 export interface Scenario extends Pick<ModelOptions, 'expiriesMax'> {
-  readonly clients: readonly (readonly Action[])[];
+  readonly programs: readonly (readonly Action[])[];
   readonly setup?: readonly Action[];
 }
 
@@ -27,27 +30,27 @@ const ALTERNATING_WRITES: readonly Action[] = (
   [['b', 'v1'], ['a'], ['a', 'v2'], ['b'], ['b', 'v3'], ['a'], ['a', 'v4'], ['b'], ['b', 'v5'], ['a']] as const
 ).map(([key, value]) => createAction([], [key, value]));
 
-/** Small scenarios that expose the known mistakes of such protocols. */
-export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Scenario>([
+/** Scenarios that are small enough to search systematically. They expose common bugs of two-phase commit protocols. */
+export const SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Scenario>([
   [
     'two conflicting transfers',
     {
-      clients: [
+      programs: [
         [createAction(['a', 'b'], ['a', 'v1'], ['b', 'v2'])],
         [createAction(['a', 'b'], ['a', 'v3'], ['b', 'v4'])],
       ],
     },
   ],
-  ['write skew', { clients: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] }],
-  ['a reader and a writer', { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] }],
+  ['write skew', { programs: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] }],
+  ['a reader and a writer', { programs: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] }],
   [
-    'one key, then the other',
-    { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['b']), createAction(['a'])]] },
+    'a writer, and a reader that uses one transaction per key',
+    { programs: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['b']), createAction(['a'])]] },
   ],
   [
-    'never b without a',
+    'b exists only while a exists',
     {
-      clients: [
+      programs: [
         [
           createAction([], ['a', 'v1']),
           createAction([], ['b', 'v2']),
@@ -62,13 +65,13 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
     'a or b always exists',
     {
       setup: ALTERNATING_WRITES.slice(0, 1),
-      clients: [ALTERNATING_WRITES.slice(1), [createAction(['b', 'a'])]],
+      programs: [ALTERNATING_WRITES.slice(1), [createAction(['b', 'a'])]],
     },
   ],
   [
     'two consecutive commits',
     {
-      clients: [
+      programs: [
         [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['c', 'v3'], ['d', 'v4'])],
         [createAction(['b'])],
       ],
@@ -77,7 +80,7 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
   [
     'a concurrent sweep',
     {
-      clients: [
+      programs: [
         [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['a', 'v3'], ['b', 'v4'])],
         ['sweep', 'sweep'],
       ],
@@ -87,43 +90,43 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
     'a key that expires',
     {
       setup: [createAction([], ['b', 'ttl0'])],
-      clients: [[createAction(['b'], ['a', 'v1'])], [createAction(['b']), createAction(['a'])]],
+      programs: [[createAction(['b'], ['a', 'v1'])], [createAction(['b']), createAction(['a'])]],
       expiriesMax: 1,
     },
   ],
 ]);
 
 /**
- * These scenarios have so many runs that only two-phase.long.test.ts searches them. The value says how long a complete search
- * takes. The `endless` ones are searched only with a limit on preemptions.
+ * How long an exhaustive search takes, for the scenarios in which it is slow. The `infeasible` ones are searched only with a
+ * limit on preemptions.
  */
-export const LARGE_SCENARIOS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map([
+export const SLOW_SCENARIOS: ReadonlyMap<string, 'seconds' | 'infeasible'> = new Map([
   ['two conflicting transfers', 'seconds'],
   ['write skew', 'seconds'],
   ['a reader and a writer', 'seconds'],
-  ['a or b always exists', 'endless'],
-  ['a concurrent sweep', 'endless'],
+  ['a or b always exists', 'infeasible'],
+  ['a concurrent sweep', 'infeasible'],
 ]);
 
 export async function runSeed(seed: number, options: ModelOptions = {}): Promise<SearchResult> {
-  const choose = createChooser(seed);
-  const model = new Model(createBiasedScheduler(choose), {
-    shardCount: 2 + choose(2),
-    faultsMax: choose(4),
-    expiriesMax: choose(3),
+  const randomBelow = createSeededRandom(seed);
+  const model = new Model(createBiasedScheduler(randomBelow), {
+    shardCount: 2 + randomBelow(2),
+    faultsMax: randomBelow(4),
+    expiriesMax: randomBelow(3),
     ...options,
   });
   try {
-    const isFixedScenario = choose(16) === 0;
+    const isFixedScenario = randomBelow(16) === 0;
     const clients = isFixedScenario
       ? [ALTERNATING_WRITES, [createAction(['a', 'b']), createAction(['b', 'a'])]]
-      : generatePrograms(choose);
+      : generatePrograms(randomBelow);
     const setup = [createAction([], ['a', 'ttl0']), createAction([], ['b', 'ttl00'])];
-    await model.run(clients, isFixedScenario ? setup.slice(0, 1) : choose(2) === 0 ? setup : []);
-    if (choose(4) === 0) await model.checkGarbage();
-    return { runs: 1 };
+    await model.run(clients, isFixedScenario ? setup.slice(0, 1) : randomBelow(2) === 0 ? setup : []);
+    if (randomBelow(4) === 0) await model.checkNoGarbageRemains();
+    return { runCount: 1 };
   } catch (error) {
-    return { runs: 1, error, model, seed };
+    return { runCount: 1, error, model, seed };
   }
 }
 
@@ -136,13 +139,13 @@ export async function searchRandomly(
   }: { firstSeed?: number; count?: number; deadlineMs?: number },
   options?: ModelOptions,
 ): Promise<SearchResult> {
-  let runs = 0;
-  while (runs < count && performance.now() < deadlineMs) {
-    const result = await runSeed(firstSeed + runs, options);
-    runs += 1;
-    if (result.error !== undefined) return { ...result, runs };
+  let runCount = 0;
+  while (runCount < count && performance.now() < deadlineMs) {
+    const result = await runSeed(firstSeed + runCount, options);
+    runCount += 1;
+    if (result.error !== undefined) return { ...result, runCount };
   }
-  return { runs };
+  return { runCount };
 }
 
 /** Describes a failure step by step. The text is empty if there was no failure. */
@@ -154,7 +157,7 @@ export function explainFailure({ error, model, seed }: SearchResult): string {
   return [`${seed === undefined ? '' : `Seed ${seed}: `}${description}`, ...steps].join('\n');
 }
 
-const ALREADY_VISITED = new Error('Seen before');
+const ALREADY_VISITED = new Error('This state was already visited');
 
 /**
  * Explores every run of a small scenario by backtracking, and skips states that it has seen before.
@@ -164,14 +167,14 @@ const ALREADY_VISITED = new Error('Seen before');
  * @returns a result in which `isExhaustive` is false if the search ended early
  */
 export async function searchExhaustively(
-  { clients, setup, ...scenarioOptions }: Scenario,
+  { programs, setup, ...scenarioOptions }: Scenario,
   options: ModelOptions,
   { preemptionsMax = Infinity, deadlineMs = Infinity }: { preemptionsMax?: number; deadlineMs?: number } = {},
 ): Promise<SearchResult & { readonly stateCount: number; readonly isExhaustive: boolean }> {
   const visited = new Set<number>();
   const choices: { index: number; readonly count: number }[] = [];
-  for (let runs = 1; ; runs++) {
-    if (performance.now() > deadlineMs) return { runs, stateCount: visited.size, isExhaustive: false };
+  for (let runCount = 1; ; runCount++) {
+    if (performance.now() > deadlineMs) return { runCount, stateCount: visited.size, isExhaustive: false };
     let [depth, preemptionsLeft, lastClient] = [0, preemptionsMax, ''];
     const pick = (transitions: readonly Transition[]): Transition => {
       const isOtherClient = (each: Transition): boolean => 'pending' in each && each.pending.client.name !== lastClient;
@@ -195,47 +198,47 @@ export async function searchExhaustively(
     };
     const model = new Model(pick, { ...scenarioOptions, ...options, onState });
     try {
-      await model.run(clients, setup);
+      await model.run(programs, setup);
     } catch (error) {
-      if (error !== ALREADY_VISITED) return { runs, stateCount: visited.size, isExhaustive: false, error, model };
+      if (error !== ALREADY_VISITED) return { runCount, stateCount: visited.size, isExhaustive: false, error, model };
     }
     while (choices.length > 0 && at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count)
       choices.pop();
-    if (choices.length === 0) return { runs, stateCount: visited.size, isExhaustive: true };
+    if (choices.length === 0) return { runCount, stateCount: visited.size, isExhaustive: true };
     at(choices, choices.length - 1).index += 1;
   }
 }
 
 /**
- * Explores the runs in which client c1 takes some steps, then client c2 takes some, and then c1 continues until it dies. After
- * that, c2 continues alone.
+ * Explores the runs that follow this schedule: client c1 takes some steps, client c2 takes some steps, c1 continues and dies, and
+ * c2 finishes alone.
  */
-export async function searchClientDeaths({ clients }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
-  let runs = 0;
+export async function searchClientDeaths({ programs }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
+  let runCount = 0;
   for (let c2StartStep = 0; c2StartStep < 12; c2StartStep++)
     for (let c1ResumeStep = c2StartStep; c1ResumeStep < c2StartStep + 12; c1ResumeStep++)
       for (let deathStep = c1ResumeStep; deathStep < c1ResumeStep + 4; deathStep++) {
         let step = 0;
         const pick = (transitions: readonly Transition[]): Transition => {
           const name = step < c2StartStep || (step >= c1ResumeStep && step <= deathStep) ? 'c1' : 'c2';
-          const kind = step === deathStep ? 'dies' : 'proceeds';
+          const kind = step === deathStep ? 'dies' : 'complete';
           step += 1;
           return (
             transitions.find((each) => each.kind === kind && each.pending.client.name === name) ?? at(transitions, 0)
           );
         };
         const model = new Model(pick, { ...options, faultsMax: 1 });
-        runs += 1;
+        runCount += 1;
         try {
-          await model.run(clients);
+          await model.run(programs);
         } catch (error) {
-          return { runs, error, model };
+          return { runCount, error, model };
         }
       }
-  return { runs };
+  return { runCount };
 }
 
-function createChooser(seed: number): Choose {
+function createSeededRandom(seed: number): RandomBelow {
   let state = (seed * 0x9e3779b1) >>> 0;
   return (bound) => {
     state = (state + 0x6d2b79f5) >>> 0;
@@ -245,40 +248,46 @@ function createChooser(seed: number): Choose {
   };
 }
 
-/** Creates a scheduler that mostly lets one client run for a long time while the others wait, and only occasionally switches. */
-function createBiasedScheduler(choose: Choose): (transitions: readonly Transition[]) => Transition {
-  const ranks = new Map<unknown, number>();
-  const getRank = (client: unknown): number => {
-    const rank = ranks.get(client) ?? choose(100);
-    ranks.set(client, rank);
-    return rank;
+/** Creates a random scheduler that favors one client for many steps in a row, and only occasionally switches to another. */
+function createBiasedScheduler(randomBelow: RandomBelow): (transitions: readonly Transition[]) => Transition {
+  const priorities = new Map<unknown, number>();
+  const getPriority = (client: unknown): number => {
+    const priority = priorities.get(client) ?? randomBelow(100);
+    priorities.set(client, priority);
+    return priority;
   };
   return (transitions) => {
-    const faults = transitions.filter(({ kind }) => kind !== 'proceeds');
-    if (faults.length > 0 && choose(16) === 0) return at(faults, choose(faults.length));
-    const steps = transitions.flatMap((each) => (each.kind === 'proceeds' ? [each] : []));
-    if (choose(8) === 0) return at(steps, choose(steps.length));
-    const activeClient = steps.reduce((a, b) => (getRank(b.pending.client) > getRank(a.pending.client) ? b : a)).pending
-      .client;
-    if (choose(8) === 0) ranks.delete(activeClient);
+    const faults = transitions.filter(({ kind }) => kind !== 'complete');
+    if (faults.length > 0 && randomBelow(16) === 0) return at(faults, randomBelow(faults.length));
+    const steps = transitions.flatMap((each) => (each.kind === 'complete' ? [each] : []));
+    if (randomBelow(8) === 0) return at(steps, randomBelow(steps.length));
+    const activeClient = steps.reduce((a, b) => (getPriority(b.pending.client) > getPriority(a.pending.client) ? b : a))
+      .pending.client;
+    if (randomBelow(8) === 0) priorities.delete(activeClient);
     const activeSteps = steps.filter(({ pending }) => pending.client === activeClient);
-    return at(activeSteps, choose(activeSteps.length));
+    return at(activeSteps, randomBelow(activeSteps.length));
   };
 }
 
 /**
- * Generates two or three clients with one or two transactions each, over two or three keys, and sometimes a client that sweeps.
+ * Generates the programs of two or three clients. Each has one or two transactions over two or three keys. Sometimes a further
+ * client runs sweeps.
  */
-function generatePrograms(choose: Choose): readonly (readonly Action[])[] {
-  const keys = ['a', 'b', 'c'].slice(0, 2 + choose(2));
-  const pickKeys = (): readonly string[] => keys.filter(() => choose(3) > 0);
+function generatePrograms(randomBelow: RandomBelow): readonly (readonly Action[])[] {
+  const keys = ['a', 'b', 'c'].slice(0, 2 + randomBelow(2));
+  const pickKeys = (): readonly string[] => keys.filter(() => randomBelow(3) > 0);
   let valueCount = 0;
   const generateValue = (): string | undefined =>
-    choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++valueCount}`;
+    randomBelow(4) === 0 ? undefined : `${randomBelow(3) === 0 ? 'ttl' : 'v'}${++valueCount}`;
   const generateAction = (): Action => {
     const reads = pickKeys();
-    return createAction(reads, ...(choose(4) === 0 ? [] : pickKeys().map((key) => [key, generateValue()] as const)));
+    return createAction(
+      reads,
+      ...(randomBelow(4) === 0 ? [] : pickKeys().map((key) => [key, generateValue()] as const)),
+    );
   };
-  const clients = Array.from({ length: 2 + choose(2) }, () => Array.from({ length: 1 + choose(2) }, generateAction));
-  return choose(3) === 0 ? [...clients, ['sweep', 'sweep', 'sweep']] : clients;
+  const clients = Array.from({ length: 2 + randomBelow(2) }, () =>
+    Array.from({ length: 1 + randomBelow(2) }, generateAction),
+  );
+  return randomBelow(3) === 0 ? [...clients, ['sweep', 'sweep', 'sweep']] : clients;
 }

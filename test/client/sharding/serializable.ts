@@ -6,16 +6,17 @@
 /** A transaction as its client saw it. Values are strings, and undefined stands for an absent or deleted key. */
 export interface ObservedTransaction {
   readonly name: string;
-  /** The model's step numbers at the first request and at the response, or Infinity if there was none. */
+  /** The model's step number at the transaction's first request, or Infinity if it sent none. */
   startStep: number;
+  /** The model's step number when the client learned of the commit, or Infinity if it never did. */
   endStep: number;
   reads: readonly (readonly [key: string, value: string | undefined])[];
   writes: readonly (readonly [key: string, value: string | undefined])[];
   /** Whether the transaction is known to have committed. */
   isCommitted: boolean;
   /**
-   * If the transaction is the expiry of a lease, this is the key and the value that expire. The expiry has no effect if the key
-   * has another value by then.
+   * Set if this entry represents a lease expiry. It holds the expiring key and its value. The expiry has no effect if the key has
+   * been overwritten with another value.
    */
   readonly expiry?: readonly [key: string, value: string | undefined];
 }

@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 import { PROTOCOL_MUTANTS, loadMutant } from './mutants.ts';
 import {
-  LARGE_SCENARIOS,
-  SMALL_SCENARIOS,
+  SLOW_SCENARIOS,
+  SCENARIOS,
   explainFailure,
   searchExhaustively,
   searchRandomly,
@@ -12,8 +12,8 @@ import {
 import { ProtocolViolation } from './model.ts';
 
 describe('two-phase commit is strictly serializable', () => {
-  test.each([...SMALL_SCENARIOS])(
-    'in every run of a small scenario with a lost response or a dead client, and at most one preemption: %s',
+  test.each([...SCENARIOS])(
+    'in every run with at most one fault and one preemption: %s',
     { timeout: 300_000 },
     async (_, scenario) => {
       const result = await searchExhaustively(scenario, { attemptsMax: 2, faultsMax: 1 }, { preemptionsMax: 1 });
@@ -22,8 +22,8 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test.each([...SMALL_SCENARIOS].filter(([name]) => LARGE_SCENARIOS.get(name) !== 'endless'))(
-    'in every run of a small scenario: %s',
+  test.each([...SCENARIOS].filter(([name]) => SLOW_SCENARIOS.get(name) !== 'infeasible'))(
+    'in every run without faults: %s',
     { timeout: 300_000 },
     async (_, scenario) => {
       const result = await searchExhaustively(scenario, { attemptsMax: 2 });
@@ -44,7 +44,7 @@ describe('the model detects a protocol that', () => {
     { timeout: 300_000 },
     async (_, mutant) => {
       const Protocol = await loadMutant(mutant);
-      const scenario = SMALL_SCENARIOS.get(mutant.scenarioName);
+      const scenario = SCENARIOS.get(mutant.scenarioName);
       const result =
         scenario === undefined
           ? await searchRandomly({ count: 10_000 }, { Protocol })

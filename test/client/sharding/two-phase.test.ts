@@ -6,11 +6,11 @@ import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { LONG } from '../../support/long.ts';
-import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchClientDeaths } from './search.ts';
+import { SCENARIOS, explainFailure, searchRandomly, searchClientDeaths } from './search.ts';
 
 describe('two-phase commit is strictly serializable', () => {
-  test('at whichever step a client dies while another client sweeps up leftover records', LONG, async () => {
-    const scenario = SMALL_SCENARIOS.get('a concurrent sweep');
+  test('if a client dies at any step while another client garbage-collects coordinator records', LONG, async () => {
+    const scenario = SCENARIOS.get('a concurrent sweep');
     expect(explainFailure(await searchClientDeaths(defined(scenario, 'The scenario')))).toBe('');
   });
 

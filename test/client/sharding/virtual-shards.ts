@@ -1,4 +1,4 @@
-/** Runs shards and their clients in one thread and in virtual time, in which only requests and pauses take time. */
+/** Runs shards and their clients in one thread and in virtual time. Only requests and sleeps advance the clock. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Clock } from '../../../src/client/clock.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
@@ -7,7 +7,7 @@ import { ModelShard } from './model-shard.ts';
 
 export class VirtualShards {
   readonly #shards: readonly ModelShard[];
-  readonly #getRequestMs: () => number;
+  readonly #getLatencyMs: () => number;
   readonly #timers: { readonly dueMs: number; readonly run: () => void }[] = [];
   #nowMs = 0;
   /** The total number of log entries on all shards. */
@@ -22,10 +22,10 @@ export class VirtualShards {
     },
   };
 
-  /** @param getRequestMs returns how long the next request takes */
-  constructor(shardCount: number, getRequestMs: () => number) {
+  /** @param getLatencyMs returns how long the next request takes */
+  constructor(shardCount: number, getLatencyMs: () => number) {
     this.#shards = Array.from({ length: shardCount }, () => new ModelShard());
-    this.#getRequestMs = getRequestMs;
+    this.#getLatencyMs = getLatencyMs;
   }
 
   /**
@@ -38,7 +38,7 @@ export class VirtualShards {
       const send = (request: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>
         new Promise((resolve) => {
           if (request.kind !== 'txn') throw new Error(`Expected a transaction, got ${request.kind}`);
-          this.clock.runEvery(this.#getRequestMs(), () => {
+          this.clock.runEvery(this.#getLatencyMs(), () => {
             const result = shard.run(request);
             if (writesLeft >= 0) resolve(result);
           });
