@@ -1,6 +1,6 @@
 /**
- * Tests real nodes with clients that know nothing of leaders and sessions. test/node/any-node.test.ts does the same in virtual
- * time.
+ * Tests that every node of a real cluster serves clients that neither look for the leader nor open sessions.
+ * test/node/any-node.test.ts tests the same in virtual time.
  */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
@@ -44,12 +44,12 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
     return changes;
   });
   const writeCounts = Array.from({ length: 16 }, () => 0);
-  const stopping = new AbortController();
+  const stopController = new AbortController();
   const runWriter = async (_: unknown, i: number): Promise<void> => {
     const port = Number(at(followers, i % 2).client.split(':')[1]);
     const client = new LineClient(await openWire(port));
     let lastRevision = 0;
-    for (let count = 1; !stopping.signal.aborted; count++) {
+    for (let count = 1; !stopController.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];
       const writeRevision = getRevision(await client.send({ Set: { key, value } }));
       expect(writeRevision).toBeGreaterThan(lastRevision);
@@ -69,7 +69,7 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   await waitForMoreWrites(10);
   await leader.crash();
   await waitForMoreWrites(10);
-  stopping.abort();
+  stopController.abort();
   await writers;
   const total = writeCounts.reduce((sum, count) => sum + count, 0);
   await until('both watches have received all changes', () => watchedChanges.every(({ length }) => length >= total));

@@ -1,6 +1,6 @@
 /**
- * Tests the budget that limits the work of one log entry, at its real size and on real nodes. Every protocol reports when the
- * budget is exceeded, and clients split larger deletions into batches.
+ * Tests the budget that limits how much work one log entry may cause, with the production limits and on real nodes. Every client
+ * protocol reports an exceeded budget, and clients split large deletions into batches.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
@@ -57,7 +57,7 @@ test('reset() deletes in batches', async () => {
   expect(await cluster.client().clear('')).toBe(0);
 });
 
-test('a sharded client and a direct client both clear a shard in batches, and keep its shard marker', async () => {
+test('a sharded client and a direct client both clear a shard in batches, and keep the key that holds its shard number', async () => {
   const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(createStoreClient);
   const client = sharded(stores);
   await client.get('a');

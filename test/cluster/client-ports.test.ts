@@ -79,7 +79,7 @@ describe('Cluster servers', () => {
 });
 
 describe('startStandaloneNode()', () => {
-  test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', async () => {
+  test('forms a cluster over TCP that keeps working while one node is stopped, and lets that node rejoin', async () => {
     const directory = temporaryDirectory();
     const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
@@ -109,7 +109,7 @@ describe('startStandaloneNode()', () => {
     const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
     const leader = Number(data.raft.leader);
     await at(nodes, leader - 1).stop();
-    // The leader handed over before it stopped, so no other node had to detect its absence.
+    // The leader transferred leadership before it stopped, so no other node had to wait for an election timeout.
     expect(messages).toContainEqual(
       expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
     );
@@ -120,7 +120,7 @@ describe('startStandaloneNode()', () => {
     expect(await client.scan('k')).toHaveLength(3);
   });
 
-  test('rejects a malformed address and a taken port', async () => {
+  test('rejects a malformed address and a port that is in use', async () => {
     const dataDir = temporaryDirectory();
     const port = await findFreePorts(2);
     const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };

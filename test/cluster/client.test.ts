@@ -1,4 +1,4 @@
-/** Tests the client of an in-process cluster, with its basic operations, hostile keys, and linearizable reads on every node. */
+/** Tests the client of an in-process cluster: basic operations, unusual keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
@@ -18,8 +18,8 @@ const getSharedCluster = sharedCluster({ clientPorts: true });
 let currentCluster: Cluster;
 const getCluster = async (): Promise<Cluster> => (currentCluster = await getSharedCluster());
 
-describe('faults injected into watches', () => {
-  test('lose no change, unless the change is compacted while delivery is on hold', async () => {
+describe('a watch with injected faults', () => {
+  test('misses no change after a disconnect, and fails if an undelivered change is compacted', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const after = await client.set('a', '0');
@@ -70,20 +70,24 @@ describe('Cluster.reset()', () => {
   test.each([
     ['on threads', () => startCluster()],
     ['in virtual time', () => SimulatedCluster.start()],
-  ])('replaces a wiped node, so that any other node may fail: %s', makeLongWhere(/threads/), async (_where, start) => {
-    const cluster = await start();
-    const client = cluster.client();
-    await client.set('a', '1');
-    await cluster.node(1).wipe();
-    await cluster.reset();
-    expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
-    await (await cluster.leader()).crash();
-    await client.set('a', '2');
-    await cluster.stop();
-  });
+  ])(
+    'replaces a wiped node, so that the cluster tolerates a failure again: %s',
+    makeLongWhere(/threads/),
+    async (_where, start) => {
+      const cluster = await start();
+      const client = cluster.client();
+      await client.set('a', '1');
+      await cluster.node(1).wipe();
+      await cluster.reset();
+      expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
+      await (await cluster.leader()).crash();
+      await client.set('a', '2');
+      await cluster.stop();
+    },
+  );
 });
 
-/** Opens a client over one transport, with an empty store. */
+/** Opens a client with `open`, and deletes all keys. */
 async function openEmptyStore(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
   await getCluster();
   const client = await open();
@@ -92,7 +96,7 @@ async function openEmptyStore(open: () => Promise<ClusterClient>): Promise<Clust
 }
 
 describe.each(listTransports(() => currentCluster))('a client over %s', (_transport, open) => {
-  test('sets, gets, deletes, scans and compares text and bytes', async () => {
+  test('supports set, get, delete and cas with text and with bytes', async () => {
     await using client = await openEmptyStore(open);
     const first = await client.set('a', '1');
     expect(await client.set('a', '2')).toBe(first + 1);
@@ -149,17 +153,17 @@ describe.each(listTransports(() => currentCluster))('a client over %s', (_transp
 
   test('treats the names of built-in JavaScript properties as ordinary keys', async () => {
     await using client = await openEmptyStore(open);
-    const hostileKeys = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'then', '\0', '\u202e', "'; --"];
-    for (const key of hostileKeys) expect(await client.get(key)).toBeUndefined();
-    for (const key of hostileKeys) await client.set(key, `value of ${key}`);
-    for (const key of hostileKeys) expect(await client.getText(key)).toBe(`value of ${key}`);
-    expect(await client.scan('')).toHaveLength(hostileKeys.length);
-    for (const key of hostileKeys) expect(await client.delete(key)).toBe(true);
+    const unusualKeys = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'then', '\0', '\u202e', "'; --"];
+    for (const key of unusualKeys) expect(await client.get(key)).toBeUndefined();
+    for (const key of unusualKeys) await client.set(key, `value of ${key}`);
+    for (const key of unusualKeys) expect(await client.getText(key)).toBe(`value of ${key}`);
+    expect(await client.scan('')).toHaveLength(unusualKeys.length);
+    for (const key of unusualKeys) expect(await client.delete(key)).toBe(true);
     expect(await client.scan('')).toEqual([]);
   });
 });
 
-test('a remote client can neither choose a session id nor set the lease clock', async () => {
+test('a remote client can neither choose a session id nor advance the clock that expires leases', async () => {
   const address = tryParseAddress((await getCluster()).node(1).client) ?? expect.fail();
   const commands: readonly Command[] = [
     { kind: 'openSession', id: 77 },
@@ -215,7 +219,7 @@ describe('Cluster.client()', () => {
     }
   });
 
-  test('sees every write at once from every node', async () => {
+  test('reads every acknowledged write immediately from every node', async () => {
     const cluster = await getCluster();
     const clients = cluster.nodes.map(({ id }) => cluster.client({ node: id }));
     for (let i = 0; i < 30; i++) {

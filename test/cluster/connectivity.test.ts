@@ -1,4 +1,4 @@
-/** Tests the reports about peers that a node cannot reach. */
+/** Tests the messages that a node logs about unreachable peers. */
 import { expect, test } from 'vitest';
 import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
 import type { PeerReachability } from '../../src/net/socket.ts';
@@ -19,7 +19,7 @@ function collectReports(
   );
 }
 
-test('ReachabilityMonitor reports a lost peer and its return, but ignores a quick restart and a removed node', () => {
+test('ReachabilityMonitor reports when a peer becomes unreachable or reachable again, but ignores a quick restart and a removed node', () => {
   const healthyPeers = [peer(2), peer(3)];
   const peersWithOneDown = [peer(2), peer(3, 'connection refused')];
   expect(
@@ -35,17 +35,21 @@ test('ReachabilityMonitor reports a lost peer and its return, but ignores a quic
       [peersWithOneDown, true],
       [[peer(2)], true],
     ]),
-  ).toEqual(['4 n3 is gone: h3:1: connection refused', '6 n3 is back', '8 n3 is gone: h3:1: connection refused']);
+  ).toEqual([
+    '4 n3 is unreachable at h3:1: connection refused',
+    '6 n3 is back',
+    '8 n3 is unreachable at h3:1: connection refused',
+  ]);
 });
 
-test('ReachabilityMonitor reports why there is no majority, once and then every minute', () => {
+test('ReachabilityMonitor reports why no majority is reachable, and repeats the report every minute', () => {
   const unreachablePeers = [peer(2, 'no such host'), peer(3, 'no answer')];
   const reports = collectReports([
     ...Array.from({ length: 70 }, () => [unreachablePeers, false] as const),
     [[peer(2), peer(3)], false],
     [[peer(2), peer(3)], true],
   ]);
-  const text = 'n1 reaches no majority: n2 at h2:1: no such host; n3 at h3:1: no answer';
+  const text = 'n1 cannot reach a majority: n2 at h2:1: no such host; n3 at h3:1: no answer';
   expect(reports).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
 });
 
@@ -58,5 +62,5 @@ test('ReachabilityMonitor does not mistake an election for a lost majority', () 
       [peers, false],
       [peers, true],
     ]),
-  ).toEqual(['3 n2 is gone: h2:1: connection refused']);
+  ).toEqual(['3 n2 is unreachable at h2:1: connection refused']);
 });

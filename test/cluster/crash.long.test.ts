@@ -13,7 +13,8 @@ describe('ClusterNode.crash()', () => {
     await follower.crash();
     for (let i = 0; i < 1000; i += 50)
       await Promise.all(Array.from({ length: 50 }, (_, k) => client.set(`key/${(i + k) % 100}`, `${i + k}`)));
-    // A snapshot transfer may have begun before the crash was noticed. It delays log compaction by a few snapshots at most.
+    // The leader may have begun sending a snapshot before it noticed the crash. That transfer delays log compaction, so keep
+    // writing until the leader has taken a few more snapshots.
     await until('the leader has compacted its log', async () => {
       await Promise.all(Array.from({ length: 50 }, () => client.set('key/0', 'again')));
       return (getStatus(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;

@@ -20,7 +20,7 @@ import {
 const getCluster = sharedCluster();
 
 describe('ClusterNode.crash()', () => {
-  test('of the leader does not stop writes, and the node catches up after a restart', async () => {
+  test('does not stop writes when the leader crashes, and the old leader catches up after a restart', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('before', '1');
@@ -38,7 +38,7 @@ describe('ClusterNode.crash()', () => {
     expect(await reader.scan('after/')).toHaveLength(20);
   });
 
-  test('of all nodes loses no acknowledged write', async () => {
+  test('loses no acknowledged write when all nodes crash', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const ledger = new Ledger();
@@ -56,14 +56,14 @@ describe('ClusterNode.crash()', () => {
     expect(ledger.totals.acknowledged).toBeGreaterThan(10);
   });
 
-  test('never makes a retried write happen twice', LONG, async () => {
+  test('never causes a retried write to be applied twice', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 30_000 });
     await client.set('counter', '0');
     let count = 0;
-    const stopping = new AbortController();
-    const counting = (async () => {
-      while (!stopping.signal.aborted) {
+    const stopController = new AbortController();
+    const incrementLoop = (async () => {
+      while (!stopController.signal.aborted) {
         // Nobody else writes, so a compare-and-set can fail only if a retry sees the effect of its own first attempt.
         expect(await client.cas('counter', String(count), String(count + 1))).toBe(true);
         count += 1;
@@ -76,12 +76,12 @@ describe('ClusterNode.crash()', () => {
       await leader.crash();
       await leader.restart();
     }
-    stopping.abort();
-    await counting;
+    stopController.abort();
+    await incrementLoop;
     expect(await client.getText('counter')).toBe(String(count));
   });
 
-  test('with autoRestart is followed by an automatic restart', async () => {
+  test('is followed by an automatic restart if autoRestart is set', async () => {
     const cluster = await startCluster({ nodes: 1, autoRestart: true });
     const victim = await cluster.leader();
     await victim.crash();
@@ -92,7 +92,7 @@ describe('ClusterNode.crash()', () => {
 });
 
 describe('ClusterNode.wipe()', () => {
-  test('makes the others reject the node with a reason, and the cluster continues without it', async () => {
+  test('makes the other nodes reject the wiped node and report why, and the cluster continues without it', async () => {
     const cluster = await startCluster();
     const client = cluster.client();
     const events = collectEvents(cluster);

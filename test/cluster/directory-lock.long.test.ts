@@ -15,7 +15,7 @@ const needsContainers = requireKernel([UNSHARE], () =>
 );
 
 describe('DirectoryLock.take()', () => {
-  test('admits exactly one of several processes that start at once, despite stale lock files', async () => {
+  test('succeeds in exactly one of several processes that call it at once, despite stale lock files', async () => {
     const contenders = await Promise.all(Array.from({ length: 4 }, () => Contender.start()));
     const root = temporaryDirectory();
     for (let round = 0; round < 60; round++) {
@@ -26,12 +26,13 @@ describe('DirectoryLock.take()', () => {
       const responses = await Promise.all(contenders.map(({ contender }) => contender.take(directory)));
       const rejections = responses.filter((response) => response !== 'taken');
       expect(rejections, responses.join('\n')).toHaveLength(contenders.length - 1);
-      for (const rejection of rejections) expect(rejection).toMatch(/: it is in use by process \d+; stop that first/);
+      for (const rejection of rejections)
+        expect(rejection).toMatch(/: it is in use by process \d+; stop that process first/);
       expect(listLocks(directory)).toHaveLength(1);
     }
   });
 
-  test('fails while a stopped process holds the lock', async () => {
+  test('fails while a process suspended by SIGSTOP holds the lock', async () => {
     const directory = temporaryDirectory();
     const { contender, pid } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
@@ -66,7 +67,7 @@ function isOutOfResources(cluster: Cluster, id: number): boolean {
 }
 
 describe('a cluster in one process', () => {
-  test('fails to start as a whole when another process uses one of its nodes’ directories', async () => {
+  test('does not start at all if another process has locked the directory of one of its nodes', async () => {
     const dataDir = temporaryDirectory();
     await (await startCluster({ nodes: 2, dataDir })).stop();
     const listContents = (): readonly string[] =>
@@ -93,7 +94,7 @@ describe('a cluster in one process', () => {
   });
 
   test.each(['memory', 'lsm'] as const)(
-    'survives the deletion of its locks, and serves reads when its data is deleted too (%s)',
+    'restores deleted lock files, and still serves reads after its data directory is deleted (%s)',
     async (engine) => {
       const dataDir = temporaryDirectory();
       const cluster = await startCluster({ dataDir, engine });
@@ -119,7 +120,7 @@ describe('a cluster in one process', () => {
     },
   );
 
-  test('does not continue in a directory that was replaced while it ran', async () => {
+  test('does not restart a node whose data directory was replaced', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 1, dataDir });
     const node = cluster.node(1);

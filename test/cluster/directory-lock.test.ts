@@ -1,4 +1,6 @@
-/** Tests the lock of a data directory between real processes that start at once, are killed, become zombies, or run elsewhere. */
+/**
+ * Tests the data directory lock with real processes, including ones that are killed, become zombies, or run on another machine.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -21,7 +23,7 @@ describe('DirectoryLock.take()', () => {
     expect(listLocks(directory)).toEqual([]);
   });
 
-  test('works in directories whose path is too long for a socket', async () => {
+  test('works in a directory whose path exceeds the length limit of a Unix socket path', async () => {
     const directory = `${temporaryDirectory()}/${'long/'.repeat(60)}${'ä'.repeat(100)}`;
     const { contender } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
@@ -68,11 +70,11 @@ describe('DirectoryLock.take()', () => {
 
   test('does not assume that a process on another machine is dead, and explains how to remove its lock', async () => {
     const directory = temporaryDirectory();
-    // A machine that mounts this disk over the network has another mount id.
+    // Simulate the lock file of another machine that shares this disk over the network. Its name contains a different mount id.
     const name = 'LOCK.7.0c0ffee0-2s.0a1b2c3d.alpha';
     writeFileSync(`${directory}/${name}`, '');
     expect(await tryLock(directory)).toBe(
-      `StorageError: Cannot open data directory "${directory}": it was in use by process 7 on "alpha", and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
+      `StorageError: Cannot open data directory "${directory}": it was in use by process 7 on "alpha", and this machine cannot tell whether that process is still running; if you are sure that it is not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
     );
     expect(listLocks(directory)).toEqual([name]);
     execFileSync('find', [directory, '-name', 'LOCK.*', '-delete']);

@@ -13,7 +13,7 @@ test('a node that always has work gets one turn per event loop iteration, even a
     leader: 0,
     mustRestart: false,
     deadlineMs: Infinity,
-    // The election timer has always expired, as if each turn took longer than the election timeout.
+    // The election deadline is always in the past, as if each turn took longer than the election timeout.
     raftDeadlineMs: 0,
     turn: () => {
       turnCount += 1;

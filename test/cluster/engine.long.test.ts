@@ -1,11 +1,11 @@
-/** Further tests that a data directory remembers its engine. The basic one is in engine.test.ts. */
+/** Tests that a data directory records its storage engine. The basic case is in engine.test.ts. */
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
 
-test('a standalone node remembers its engine too', async () => {
+test('a standalone node records its storage engine, and refuses to start with another one', async () => {
   const dataDir = temporaryDirectory();
   const port = await findFreePorts(2);
   const clientPort = port + 1;

@@ -1,4 +1,7 @@
-/** Tests that a cluster remembers its storage engine, rejects another one, and compacts on separate threads. */
+/**
+ * Tests that a cluster records its storage engine, refuses to start with another one, and runs LSM compactions on separate
+ * threads.
+ */
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
@@ -29,13 +32,13 @@ const TINY_OPTIONS: LsmOptions = {
 };
 
 describe('Cluster.start({ engine })', () => {
-  test('stores data in an LSM tree, remembers the engine, and rejects another', async () => {
+  test('stores data in an LSM tree, reopens it with the same engine, and rejects another engine', async () => {
     const dataDir = temporaryDirectory();
     const first = await startCluster({ nodes: 1, dataDir, engine: 'lsm' });
     const client = first.client();
     for (let i = 0; i < 50; i++) await client.set(`key ${i}`, `value ${i}`);
     await first.node(1).compact();
-    await until('every status names the engine and the snapshot', () =>
+    await until('every node reports the LSM engine and the snapshot', () =>
       first
         .view()
         .nodes.every(
@@ -105,7 +108,7 @@ class CompactionFixture {
   readonly store: LsmStore;
   #revision = 0;
 
-  /** @param shouldOnlyRecord whether jobs are only recorded, and never run */
+  /** @param shouldOnlyRecord whether compaction jobs are only added to `jobs`, without being run */
   constructor({ shouldOnlyRecord = false } = {}) {
     onTestFinished(() => this.compactor.close());
     this.store = new LsmStore({
@@ -140,15 +143,15 @@ class CompactionFixture {
 }
 
 describe('ThreadCompactor', () => {
-  test('merges tables on another thread, and notifies the node', async () => {
+  test('compacts tables on another thread, and notifies the node', async () => {
     const fixture = new CompactionFixture();
     for (let round = 0; round < 6; round++) {
       fixture.fill(200);
       while (fixture.store.engine.doBackgroundWork());
-      await until('the merge is done', () => fixture.resultCount === fixture.jobs.length);
+      await until('the compaction is done', () => fixture.resultCount === fixture.jobs.length);
       while (fixture.store.engine.doBackgroundWork());
     }
-    await until('all merges are done', () => {
+    await until('all compactions are done', () => {
       while (fixture.store.engine.doBackgroundWork());
       return fixture.resultCount === fixture.jobs.length;
     });
@@ -163,7 +166,7 @@ describe('ThreadCompactor', () => {
   test.each([
     ['full', 'space', /ENOSPC/],
     ['failing', undefined, /EIO/],
-  ] as const)('cannot merge on a disk that is %s', async (disk, exhaustedResource, message) => {
+  ] as const)('reports a failed compaction if the disk is %s', async (disk, exhaustedResource, message) => {
     const fixture = new CompactionFixture({ shouldOnlyRecord: true });
     fixture.fill(200);
     fixture.fill(200);
@@ -195,7 +198,7 @@ describe('ThreadCompactor', () => {
     const nodeThread = new Worker(program, { eval: true, workerData: { module, job } });
     const listTables = (): readonly string[] => readdirSync(fixture.directory).toSorted();
     const tablesBefore = listTables();
-    await until('the merge has begun', () => listTables().length > tablesBefore.length + 2);
+    await until('the compaction has begun', () => listTables().length > tablesBefore.length + 2);
     await nodeThread.terminate();
     const tablesAfter = listTables();
     expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
@@ -211,7 +214,7 @@ describe('ThreadCompactor', () => {
     reopened.close();
   });
 
-  test('reports a result for a merge that was aborted', async () => {
+  test('reports a failure for a compaction that was aborted by close()', async () => {
     const fixture = new CompactionFixture();
     for (let round = 0; round < 4; round++) fixture.fill(500);
     while (fixture.store.engine.doBackgroundWork());

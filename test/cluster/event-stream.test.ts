@@ -32,8 +32,8 @@ describe('EventStream', () => {
     addEvent(stream, 3, 50, 'leads');
     const reporters = [{ reportedUntilMs: 1000 }, { reportedUntilMs: Infinity }];
     for (let i = 0; i < 10; i++) stream.checkStalls(reporters);
-    // Much time has passed, but a stall is measured in calls of `checkStalls()` instead of time, because the checking thread may
-    // itself have been busy.
+    // A long time has passed, but no thread counts as stalled yet. Stalls are measured in calls of `checkStalls()`, because the
+    // checking thread may itself have been blocked.
     stream.emit(reporters, 9000);
     expect(emitted).toEqual([]);
     stream.checkStalls(reporters);
@@ -41,7 +41,7 @@ describe('EventStream', () => {
     expect(formatEvents(emitted)).toEqual(['leads']);
   });
 
-  it('counts repeated events from a group of nodes without a majority, and starts over when one of those nodes changes its role', () => {
+  it('counts repeated noQuorum events, and resets the count when one of the nodes involved changes its role', () => {
     const { stream, emitted } = createStream();
     const text = 'n1 n2 cannot elect a leader: 2 votes, 3 needed';
     for (let i = 0; i < 37; i++) addEvent(stream, 1 + (i % 2), i, text, 'noQuorum');

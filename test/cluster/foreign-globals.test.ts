@@ -20,7 +20,7 @@ const PROGRAM = `
 `;
 
 describe('a cluster', () => {
-  test('works when timers are faked from before its start until after its stop', async () => {
+  test('works when timers are faked for its whole lifetime', async () => {
     const prelude = `
       import { mock } from 'node:test';
       process.removeAllListeners('warning');

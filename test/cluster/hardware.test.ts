@@ -16,14 +16,14 @@ import {
 
 const HEALTHY = { disk: 'healthy', clock: 'normal' };
 
-function listHardware(cluster: Cluster): readonly unknown[] {
+function listDiskAndClockStates(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);
 }
 
 describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/lsm/), (engine) => {
   const getCluster = sharedCluster({ engine });
 
-  test('a follower with a full disk stores nothing, and catches up after the repair', async () => {
+  test('a follower with a full disk stores nothing, and catches up once it has free space again', async () => {
     const cluster = await getCluster();
     const node = at(listFollowers(cluster), 0);
     node.setDisk('full');
@@ -46,7 +46,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     await until('writes work', async () => (await catchErrorCode(client.set('color', 'blue'))) === 'none');
   });
 
-  test('failing disks stop their nodes, which restart with every acknowledged write', async () => {
+  test('a node stops when its disk fails, and has every acknowledged write after a restart', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('color', 'red');
@@ -54,14 +54,14 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     leader.setDisk('failing');
     await client.set('size', 'big');
     await until('the old leader has stopped', () => getStatus(cluster, leader.id)?.storage === 'failed');
-    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    expect(listDiskAndClockStates(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await leader.restart();
     await awaitConvergence(cluster);
     await cluster.transferLeader(leader.id);
     expect([await client.getText('color'), await client.getText('size')]).toEqual(['red', 'big']);
   });
 
-  test('faults survive a crash, and reset() ends them', async () => {
+  test('injected faults survive a crash, and reset() clears them', async () => {
     const cluster = await getCluster();
     const node = cluster.node(1);
     node.setDisk('full');
@@ -71,17 +71,17 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     const { index } = await cluster.client().write('color', 'blue');
     await until('the disk is still full', () => getStatus(cluster, 1)?.storage === 'full');
     expect(getStatus(cluster, 1)?.raft.durable).toBeLessThan(index);
-    expect(listHardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
+    expect(listDiskAndClockStates(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
     cluster.node(2).setDisk('failing');
     cluster.node(3).setDisk('slow');
     await cluster.reset();
-    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    expect(listDiskAndClockStates(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await cluster.client().set('color', 'red');
     await awaitConvergence(cluster);
   });
 });
 
-test('a disk that fails during a start fails only that start', LONG, async () => {
+test('a disk error during startup makes that start fail, but the next start succeeds', LONG, async () => {
   const cluster = await startCluster({ nodes: 1 });
   const [node, client] = [cluster.node(1), cluster.client()];
   await client.set('color', 'red');
@@ -99,7 +99,7 @@ test('a slow disk delays the acknowledgement', async () => {
   cluster.node(1).setDisk('slow');
   const startMs = performance.now();
   await client.set('color', 'blue');
-  // A lower bound holds on any machine.
+  // Only a lower bound is checked, because an upper bound would depend on the machine's speed.
   expect(performance.now() - startMs).toBeGreaterThan(100);
 });
 
@@ -138,6 +138,6 @@ describe('clocks', () => {
     expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setClock(10)).toThrow('"normal"');
-    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    expect(listDiskAndClockStates(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
   });
 });

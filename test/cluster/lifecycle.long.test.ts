@@ -1,4 +1,4 @@
-/** Tests rare ways in which clusters start and stop. */
+/** Tests edge cases of starting and stopping a cluster. */
 import { cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -27,7 +27,7 @@ function runWithoutStop(directory: string, finalCode: string): ReturnType<typeof
 }
 
 describe('Cluster.start() and stop()', () => {
-  test('without stop(), a cluster does not keep the program alive, and leaves no files however it exits', async () => {
+  test('without stop(), a cluster does not keep the program alive, and its files are deleted on exit, SIGTERM or SIGINT', async () => {
     const endings = ['', "process.kill(process.pid, 'SIGTERM');", "process.kill(process.pid, 'SIGINT');"];
     await Promise.all(
       endings.map(async (finalCode) => {
@@ -44,17 +44,17 @@ describe('Cluster.start() and stop()', () => {
       const thrown = new Set();
       process.on('uncaughtException', ({ message }) => thrown.add(message));
       const cluster = await Cluster.start({ nodes: 1 });
-      cluster.onView(() => { throw new Error('of the view'); });
-      cluster.onEvent(() => { throw new Error('of the event'); });
+      cluster.onView(() => { throw new Error('view listener'); });
+      cluster.onEvent(() => { throw new Error('event listener'); });
       await (await cluster.leader()).restart();
       await cluster.client().set('a', '1');
       await cluster.stop();
       setTimeout(() => console.log([...thrown].toSorted().join()), 10);
     `);
-    expect(out.trim()).toBe('of the event,of the view');
+    expect(out.trim()).toBe('event listener,view listener');
   });
 
-  test('keep their temporary directory when the program changes directory, and need dataDir if TMPDIR does not exist', async () => {
+  test('still find the temporary directory after process.chdir(), and require dataDir if TMPDIR does not exist', async () => {
     const [directory, dataDir] = [temporaryDirectory(), temporaryDirectory()];
     const { out } = await runProgram(`
       process.chdir(${JSON.stringify(directory)});
@@ -101,7 +101,7 @@ describe('Cluster.start() repeated with the same seed', () => {
 });
 
 describe('Cluster.start() rejects', () => {
-  test('with the reason for a failed start, however soon the thread ends', async () => {
+  test('with the cause of the failure, even if the node’s thread exits immediately', async () => {
     const dataDir = temporaryDirectory();
     writeFileSync(`${dataDir}/node-1`, 'not a directory');
     for (let i = 0; i < 2; i++) {
@@ -117,8 +117,8 @@ describe('Cluster.start() rejects', () => {
   });
 });
 
-describe('pending calls settle:', () => {
-  test('calls to a node whose thread dies', async () => {
+describe('no call stays pending forever', () => {
+  test('calls to a node settle when its thread dies', async () => {
     const cluster = await getCluster();
     const node = cluster.node(2);
     const restarts = [node.restart(), node.restart()];
@@ -139,7 +139,7 @@ describe('pending calls settle:', () => {
     await awaitConvergence(cluster);
   });
 
-  test('concurrent restarts start one thread, and none outlives the cluster', async () => {
+  test('concurrent restarts start only one thread, and no thread outlives the cluster', async () => {
     const { out } = await runProgram(`
       const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
       const node = cluster.node(1);
@@ -151,7 +151,7 @@ describe('pending calls settle:', () => {
     expect(out).toBe('closed\n');
   });
 
-  test('a restart of a frozen node', async () => {
+  test('restart() of a frozen node resolves', async () => {
     const cluster = await getCluster();
     cluster.node(3).freeze();
     await cluster.node(3).restart();
@@ -163,11 +163,11 @@ describe('pending calls settle:', () => {
 describe('Cluster.start() repeated with the same seed', () => {
   test.each(['memory', 'lsm'] as const)('keeps the writes of all clients (%s)', async (engine) => {
     const dataDir = temporaryDirectory();
-    for (let boot = 1; boot <= 3; boot++) {
+    for (let startNumber = 1; startNumber <= 3; startNumber++) {
       const cluster = await startCluster({ nodes: 1, dataDir, engine, seed: 7, clientPorts: true });
       const remote = await connect(cluster.node(1).client);
-      for (const client of [cluster.client(), remote]) await client.set(`${boot}${client === remote}`, '');
-      expect(await remote.scan('')).toHaveLength(2 * boot);
+      for (const client of [cluster.client(), remote]) await client.set(`${startNumber}${client === remote}`, '');
+      expect(await remote.scan('')).toHaveLength(2 * startNumber);
       await remote.close();
       await cluster.stop();
     }

@@ -67,7 +67,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(join(dataDir, 'node-1'))).not.toEqual([]);
   });
 
-  test('leave nothing behind after a failed start either', LONG, async () => {
+  test('release all threads and locks after a failed start', LONG, async () => {
     const directory = temporaryDirectory();
     const { code, out } = await runProgram(`
       await (await Cluster.start({ nodes: 1, dataDir: ${JSON.stringify(directory)} })).stop();
@@ -84,7 +84,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(`${directory}/node-1`).filter((name) => name.startsWith('LOCK'))).toEqual([]);
   });
 
-  test('keep the data in a given directory, even that of a crashed node, and stop() may be called twice', async () => {
+  test('keep the data in dataDir, even if a node has crashed, and allow stop() to be called twice', async () => {
     const dataDir = temporaryDirectory();
     const first = await startCluster({ nodes: 1, dataDir });
     await first.client().set('a', 'kept');
@@ -145,7 +145,7 @@ describe('Cluster.start() rejects', () => {
     expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
   });
 
-  test('a taken port with strict: true, and otherwise uses the next block of ports and reports that in an event', async () => {
+  test('a port that is in use if strict is set, and otherwise moves to the next free ports and emits an event', async () => {
     const basePort = await findFreePorts(8);
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
@@ -191,12 +191,12 @@ test('damaged data that no peer can restore is reported with advice on how to re
   bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1;
   writeFileSync(segment, bytes);
   await expect(Cluster.start({ dataDir })).rejects.toThrow(
-    /damaged at offset \d+: .*; if other nodes have the data, remove this one .*, and if not, restore a backup$/,
+    /damaged at offset \d+: .*; if other nodes have the data, remove this one .*; otherwise, restore a backup$/,
   );
 });
 
-describe('pending calls settle:', () => {
-  test('requests of clients, when the cluster stops', async () => {
+describe('no call stays pending forever', () => {
+  test('client requests are rejected when the cluster stops', async () => {
     const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('a', '1');
@@ -210,7 +210,7 @@ describe('pending calls settle:', () => {
     expect(await catchErrorCode(client.get('a'))).toBe('closed');
   });
 
-  test('requests of clients, when they time out', LONG, async () => {
+  test('client requests are rejected when they time out', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
@@ -223,7 +223,7 @@ describe('pending calls settle:', () => {
     await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });
 
-  test('leader(), when there is no leader', async () => {
+  test('leader() times out when there is no leader', async () => {
     const cluster = await getCluster();
     await Promise.all(cluster.nodes.map((node) => node.crash()));
     await expect(cluster.leader({ timeoutMs: 100 })).rejects.toMatchObject({ code: 'unavailable' });

@@ -30,7 +30,7 @@ async function runTorture(
 }
 
 describe('short runs of the live tests', () => {
-  test('twenty crashes under load: the ledger of acknowledged writes agrees with every node', async () => {
+  test('crashes: after twenty crashes under load, every node has all acknowledged writes', async () => {
     await crashRepeatedly(await startCluster(), 20);
   }, 120_000);
 
@@ -66,7 +66,7 @@ describe('short runs of the live tests', () => {
     expect(result.gapMs.p50).toBeLessThan(1000);
   }, 120_000);
 
-  test('quiet: runs its three phases without needless elections', async () => {
+  test('elections: none happens needlessly while idle, under full load, or while followers freeze', async () => {
     const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed }, print);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);

@@ -1,4 +1,4 @@
-/** Tests the guarantees of locks against a real store. Tests that would take long run in virtual time. */
+/** Tests the guarantees of locks against a real cluster. Tests that need long waits use virtual time. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -31,42 +31,42 @@ function holdLock(client: ClusterClient, name: string): Promise<AbortSignal> {
 }
 
 /** Calls every method that writes, and returns the results. */
-async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
+async function callAllWriteMethods(fencedClient: FencedClient): Promise<readonly unknown[]> {
   return [
-    (await store.set('job/a', '1')) > 0,
-    (await store.set('job/b', '1', { ttlMs: 60_000 })) > 0,
-    await store.cas('job/a', '1', '2'),
-    await store.cas('job/a', '1', '3'),
-    await store.cas('job/c', null, '1'),
-    await store.delete('job/c'),
-    await store.delete('job/c'),
-    await store.transaction(async (tx) => tx.set('job/d', `${await tx.getText('job/a')}`)),
-    await store.clear('job/b'),
+    (await fencedClient.set('job/a', '1')) > 0,
+    (await fencedClient.set('job/b', '1', { ttlMs: 60_000 })) > 0,
+    await fencedClient.cas('job/a', '1', '2'),
+    await fencedClient.cas('job/a', '1', '3'),
+    await fencedClient.cas('job/c', null, '1'),
+    await fencedClient.delete('job/c'),
+    await fencedClient.delete('job/c'),
+    await fencedClient.transaction(async (tx) => tx.set('job/d', `${await tx.getText('job/a')}`)),
+    await fencedClient.clear('job/b'),
   ];
 }
 
 describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open) => {
   test('passes its callback a client with all methods, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
-    await client.lock('fenced', async (signal, _token, store) => {
-      const unfencedResults = await writeAll(client);
+    await client.lock('fenced', async (signal, _token, fencedClient) => {
+      const unfencedResults = await callAllWriteMethods(client);
       await client.clear('job/');
-      expect(await writeAll(store)).toEqual(unfencedResults);
+      expect(await callAllWriteMethods(fencedClient)).toEqual(unfencedResults);
       expect(unfencedResults).toEqual([true, true, true, false, true, true, false, undefined, 1]);
       await other.delete('fenced');
       await other.lock('fenced', async () => {
         const lateWrites: readonly (() => Promise<unknown>)[] = [
-          () => store.set('job/a', 'late'),
-          () => store.set('job/a', 'late', { ttlMs: 60_000 }),
-          () => store.cas('job/a', '2', 'late'),
-          () => store.delete('job/a'),
-          () => store.clear('job/'),
-          () => store.transaction((tx) => tx.set('job/a', 'late')),
+          () => fencedClient.set('job/a', 'late'),
+          () => fencedClient.set('job/a', 'late', { ttlMs: 60_000 }),
+          () => fencedClient.cas('job/a', '2', 'late'),
+          () => fencedClient.delete('job/a'),
+          () => fencedClient.clear('job/'),
+          () => fencedClient.transaction((tx) => tx.set('job/a', 'late')),
         ];
         for (const run of lateWrites) expect(await catchErrorCode(run())).toBe('compare_failed');
         expect(signal.aborted).toBe(true);
-        expect(await store.getText('job/a')).toBe('2');
-        expect((await store.scan('job/')).length).toBe(2);
+        expect(await fencedClient.getText('job/a')).toBe('2');
+        expect((await fencedClient.scan('job/')).length).toBe(2);
       });
     });
     await Promise.all([client.close(), other.close()]);
@@ -104,7 +104,7 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open
   });
 });
 
-class ForeignSignal extends EventTarget implements AbortSignal {
+class JsdomLikeSignal extends EventTarget implements AbortSignal {
   readonly aborted = false;
   readonly reason = undefined;
   readonly onabort = null;
@@ -141,7 +141,7 @@ describe('lock()', () => {
   });
 
   test('accepts a signal of jsdom, which is not an instance of Node’s AbortSignal', async () => {
-    const signal = new ForeignSignal();
+    const signal = new JsdomLikeSignal();
     expect(await cluster.client().lock('foreign', () => 'mine', { signal })).toBe('mine');
   });
 
@@ -158,10 +158,10 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   const client = virtualCluster.client();
   const values: unknown[] = [];
   const write = async (): Promise<void> => {
-    await client.lock('job', async (_signal, _token, store) => {
-      await store.set('a', '1', { ttlMs: 5000 });
-      await store.cas('a', '1', '2');
-      values.push(await store.getText('a'));
+    await client.lock('job', async (_signal, _token, fencedClient) => {
+      await fencedClient.set('a', '1', { ttlMs: 5000 });
+      await fencedClient.cas('a', '1', '2');
+      values.push(await fencedClient.getText('a'));
     });
     await sleepFor(virtualCluster.time, 20_000);
     values.push(await client.getText('a'));
@@ -171,7 +171,7 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   expect(values).toEqual(['2', undefined]);
 });
 
-test('servers that elect a leader with a lock continue after a long outage of the store', async () => {
+test('applications that elect their leader with a lock elect a new one after a long outage of the cluster', async () => {
   const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
   onTestFinished(() => virtualCluster.stop());
   const { time } = virtualCluster;
@@ -180,13 +180,13 @@ test('servers that elect a leader with a lock continue after a long outage of th
   let leaderCount = 0;
   const serve = async (name: string): Promise<never> => {
     const client = virtualCluster.client({ timeoutMs: 1000 });
-    const runAsLeader = async (signal: AbortSignal, _token: number, store: FencedClient): Promise<void> => {
+    const runAsLeader = async (signal: AbortSignal, _token: number, fencedClient: FencedClient): Promise<void> => {
       electedNames.push(name);
       leaderCount += 1;
       if (leaderCount > 1) failures.push(`${name} leads at the same time as another server`);
       try {
         while (!signal.aborted) {
-          await store.set('seen', name);
+          await fencedClient.set('seen', name);
           await sleepFor(time, 1000);
         }
       } catch (error) {
@@ -212,7 +212,7 @@ test('servers that elect a leader with a lock continue after a long outage of th
 describe.each([
   ['one cluster', 1],
   ['shards', 2],
-])('work that outlives its lock, over %s', (_, clusterCount) => {
+])('async work that continues after its lock is released, on %s', (_, clusterCount) => {
   const open = async (): Promise<ClusterClient> => {
     const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
     const clients = clusters.map((each) => each.client());
@@ -244,12 +244,12 @@ describe.each([
 
   test('gets an error that explains why its write is rejected', async () => {
     const client = await open();
-    await expect(runAfterRelease(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
-      'it was released when its function ended',
+    await expect(runAfterRelease(client, 'late', (fencedClient) => fencedClient.set('a', '1'))).rejects.toThrow(
+      'it was released when its callback ended',
     );
   });
 
-  test('causes no warning if it takes the lock again, and work that the callback awaits causes none either', async () => {
+  test('causes no warning if it takes the lock again. Awaited work causes no warning either', async () => {
     const client = await open();
     const warnings = await captureWarnings(async () => {
       await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
@@ -269,12 +269,12 @@ describe.each([
 async function runAfterRelease(
   client: ClusterClient,
   name: string,
-  work: (store: FencedClient) => PromiseLike<unknown>,
+  work: (fencedClient: FencedClient) => PromiseLike<unknown>,
 ): Promise<unknown> {
   let resume: (() => void) | undefined;
   const released = new Promise<void>((resolve) => (resume = resolve));
-  const { lateResult } = await client.lock(name, (_signal, _token, store) => ({
-    lateResult: released.then(() => work(store)),
+  const { lateResult } = await client.lock(name, (_signal, _token, fencedClient) => ({
+    lateResult: released.then(() => work(fencedClient)),
   }));
   resume?.();
   return lateResult;

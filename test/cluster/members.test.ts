@@ -18,7 +18,7 @@ import {
 } from './support.ts';
 
 describe('Cluster.addNode()', () => {
-  test('starts a node that votes, serves clients, and is found again after a restart', async () => {
+  test('starts a node that votes, serves clients, and is still a member after the cluster restarts', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 3, dataDir, clientPorts: true });
     const client = cluster.client();
@@ -73,7 +73,7 @@ describe('Cluster.addNode()', () => {
 });
 
 describe('Cluster.removeNode()', () => {
-  test('removes a follower, the leader or a dead node while the rest continue, and does not reuse ids', async () => {
+  test('removes a crashed follower and the leader while the other nodes keep working, and does not reuse ids', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 5, dataDir });
     expect(cluster.view().quorum).toBe(3);
@@ -104,7 +104,7 @@ describe('Cluster.removeNode()', () => {
     expect(await cluster.client().set('a', '1')).toBeGreaterThan(0);
   });
 
-  test('forgets a node that somebody else removed', LONG, async () => {
+  test('cleans up a node that a client has already removed from the membership', LONG, async () => {
     const cluster = await startCluster({ nodes: 3, clientPorts: true });
     const leader = await cluster.leader();
     const followerId = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;

@@ -1,4 +1,7 @@
-/** Tests that every kind of client detects a programming mistake, reports the calling line, and does not execute the call. */
+/**
+ * Tests that every kind of client rejects a call that misuses its API, without executing it. The error's stack trace must include
+ * the caller.
+ */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -7,7 +10,7 @@ import { listTransports } from '../support/transports.ts';
 
 let clusters: readonly Cluster[];
 
-/** The first cluster serves plain clients, and the others are shards. */
+/** Unsharded clients use the first cluster. The other two clusters are the shards. */
 beforeAll(async () => {
   clusters = await Promise.all([1, 2, 3].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
 });
@@ -17,7 +20,7 @@ afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][] = [
   // The sharded clients already cover TCP.
   ...listTransports(() => at(clusters, 0)).filter(([name]) => name !== 'TCP'),
-  ['ports to two shards', () => sharded(clusters.slice(1).map((cluster) => cluster.client()))],
+  ['message ports to two shards', () => sharded(clusters.slice(1).map((cluster) => cluster.client()))],
   [
     'TCP to two shards',
     () =>
@@ -32,11 +35,11 @@ const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][]
 
 describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_name, open) => {
   const MISSING_AWAITS: Readonly<Record<string, (tx: Transaction) => unknown>> = {
-    'a read is pending': (tx) => {
+    'its function returns while a read is pending': (tx) => {
       const stock = tx.getText('stock');
       tx.set('stock', String(Number(stock) - 1));
     },
-    'a read has ended, and nobody has awaited it': async (tx) => {
+    'a read has completed but was never awaited': async (tx) => {
       const stock = tx.getText('stock');
       await tx.get('price');
       await tx.get('price');
@@ -75,7 +78,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     await expect(failed).rejects.toThrow('sold out');
   });
 
-  const DIRECT_WRITES: Readonly<Record<string, (client: ClusterClient) => Promise<unknown>>> = {
+  const WRITES_OUTSIDE_TRANSACTION: Readonly<Record<string, (client: ClusterClient) => Promise<unknown>>> = {
     'set()': (client) => client.set('n', '1'),
     'delete()': (client) => client.delete('n'),
     'cas()': (client) => client.cas('n', '0', '1'),
@@ -85,8 +88,8 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     'set() within a lock': (client) => client.lock('lock', (_signal, _token, store) => store.set('n', '1')),
   };
 
-  test.each(Object.entries(DIRECT_WRITES))(
-    'fails if a key that it has read is changed directly through the same client: %s',
+  test.each(Object.entries(WRITES_OUTSIDE_TRANSACTION))(
+    'fails if its function reads a key and then writes that key through the client instead of tx: %s',
     async (_call, change) => {
       await using client = await open();
       let attempts = 0;
@@ -105,7 +108,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     },
   );
 
-  test('fails, or sees the new value, if it reads a key that was just changed directly through the same client', async () => {
+  test('fails, or sees the new value, if its function writes a key through the client instead of tx and then reads that key', async () => {
     await using client = await open();
     const run = async (tx: Transaction): Promise<void> => {
       await tx.get('first');
@@ -136,19 +139,22 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
 });
 
 describe.each(CLIENTS)('A watch over %s', (_name, open) => {
-  test.each([[{}], [{ after: 0 }], [{ after: 1 }]])('reports that its client is closed: %o', async (options) => {
-    const client = await open();
-    await client.get('a');
-    const openWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
-    const next = openWatch.next();
-    await client.close();
-    expect((await next).done, 'Closing the client ends an open watch').toBe(true);
-    const lateWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
-    await expect(lateWatch.next()).rejects.toMatchObject({
-      code: 'closed',
-      message: 'The client was closed',
-    });
-  });
+  test.each([[{}], [{ after: 0 }], [{ after: 1 }]])(
+    'throws if it is opened after its client was closed: %o',
+    async (options) => {
+      const client = await open();
+      await client.get('a');
+      const openWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+      const next = openWatch.next();
+      await client.close();
+      expect((await next).done, 'Closing the client ends an open watch').toBe(true);
+      const lateWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+      await expect(lateWatch.next()).rejects.toMatchObject({
+        code: 'closed',
+        message: 'The client was closed',
+      });
+    },
+  );
 });
 
 /** A method name and invalid arguments that untyped JavaScript may pass. */
@@ -188,21 +194,24 @@ function addTitles(calls: readonly Call[]): readonly [string, Call][] {
   return calls.map((call, i) => [`${call[0]}() ${i}`, call]);
 }
 
-async function callWrongly(target: object, [method, ...args]: readonly [string, ...unknown[]]): Promise<void> {
+async function callWithInvalidArguments(
+  target: object,
+  [method, ...args]: readonly [string, ...unknown[]],
+): Promise<void> {
   const result: unknown = Reflect.apply(Reflect.get(target, method), target, args);
   await (method === 'watch' ? Reflect.get(Object(result), 'next').call(result) : result);
 }
 
 async function expectCallerInStack(target: object, call: Call): Promise<void> {
-  const error = await callWrongly(target, call).catch((reason: unknown) => reason);
+  const error = await callWithInvalidArguments(target, call).catch((reason: unknown) => reason);
   expect(error).toMatchObject({
     code: expect.stringMatching(/^(bad_request|too_large)$/),
-    stack: expect.stringMatching(/at (async )?callWrongly .*mistakes/),
+    stack: expect.stringMatching(/at (async )?callWithInvalidArguments .*mistakes/),
   });
 }
 
 describe.each(CLIENTS)(
-  'The error for an invalid argument names the calling line, over %s',
+  'Over %s, the stack trace of an invalid-argument error includes the caller',
   makeLongWhere(/etcd|shard/),
   (_name, open) => {
     test.each(addTitles(INVALID_CLIENT_CALLS))('%s', async (_title, call) => {

@@ -1,4 +1,7 @@
-/** Tests `BeginTx`, `DecideTx` and `AbortTx` at the JSON-lines server of a real cluster. */
+/**
+ * Tests the JSON-lines requests `BeginTx`, `DecideTx` and `AbortTx` against a real cluster. They identify a transaction by a
+ * `tx_id` that the client chooses.
+ */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { sendLine, sharedCluster } from './support.ts';
@@ -18,7 +21,7 @@ const beginTx = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: 
 const decideTx = (id: string, decision: object): unknown => ({ DecideTx: { tx_id: id, decision } });
 const put = (key: string, value: string): object => ({ Put: { key, value } });
 
-describe('a named transaction', () => {
+describe('a transaction with a tx_id', () => {
   test('commits once, in one log entry, and the last write of a key wins', async () => {
     const earlierWrite = await send({ Set: { key: 'b', value: '1' } });
     const ops = [put('a', '0'), put('a', '1'), put('b', '2'), { Delete: { key: 'b' } }];
@@ -35,8 +38,8 @@ describe('a named transaction', () => {
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
     expect(await send({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const laterWrite = await send({ Set: { key: 'a', value: 'later' } });
-    // The transaction takes one entry and the later write another. The transaction's record has a lease, so the leader may also
-    // have appended one lease clock entry.
+    // The transaction and the later write take one log entry each. The key that records the transaction's outcome has a lease, so
+    // the leader may also have appended one entry that checkpoints lease time.
     expect(Number(laterWrite['index'])).toBeLessThanOrEqual(Number(earlierWrite['index']) + 3);
     expect(await send(beginTx('t1', put('a', '9')))).toEqual(response);
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });

@@ -28,7 +28,7 @@ function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
 }
 
 describe('ClusterNode.freeze()', () => {
-  test('on the leader causes an election, and the old leader steps down when it thaws', async () => {
+  test('freezing the leader causes an election, and the old leader steps down when it thaws', async () => {
     const cluster = await getCluster();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
@@ -42,9 +42,9 @@ describe('ClusterNode.freeze()', () => {
     expect(cluster.view().term).toBeGreaterThan(term);
     // The old leader gets a read before it knows that it is deposed, and must not serve it from its stale state.
     const oldLeaderClient = cluster.client({ node: oldLeader.id });
-    const reading = checkLedger(oldLeaderClient, ledger);
+    const pendingViolations = checkLedger(oldLeaderClient, ledger);
     oldLeader.thaw();
-    expect(await reading).toEqual([]);
+    expect(await pendingViolations).toEqual([]);
     await until('the old leader follows', () => getStatus(cluster, oldLeader.id)?.raft.role === 'follower');
     expect(await checkLedger(oldLeaderClient, ledger)).toEqual([]);
     await writers.stop();
@@ -52,7 +52,7 @@ describe('ClusterNode.freeze()', () => {
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
 
-  test('on a follower causes no election', LONG, async () => {
+  test('freezing a follower causes no election', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
@@ -78,12 +78,12 @@ describe('Cluster.partition()', () => {
     const { leader: oldLeaderId } = cluster.view();
     cluster.partition([[oldLeaderId]]);
     const minorityClient = cluster.client({ node: oldLeaderId, timeoutMs: 1500 });
-    const reading = catchErrorCode(minorityClient.get('a'));
-    const writing = catchErrorCode(minorityClient.set('a', 'of the minority'));
+    const readErrorCode = catchErrorCode(minorityClient.get('a'));
+    const writeErrorCode = catchErrorCode(minorityClient.set('a', 'of the minority'));
     await until('the majority elects a leader', () => ![0, oldLeaderId].includes(cluster.view().leader));
     await client.set('a', 'after');
-    expect(await reading).toBe('unavailable');
-    expect(['unavailable', 'unknown']).toContain(await writing);
+    expect(await readErrorCode).toBe('unavailable');
+    expect(['unavailable', 'unknown']).toContain(await writeErrorCode);
     await until('the old leader steps down', () => getStatus(cluster, oldLeaderId)?.raft.role !== 'leader');
     expect(cluster.view().nodes.map((node) => node.group)).toContain('B');
     cluster.heal();
@@ -221,7 +221,7 @@ describe('Cluster.link()', () => {
 });
 
 describe('Cluster.isolate()', () => {
-  test('on a follower, followed by rejoin(), does not disrupt the leader', async () => {
+  test('isolating a follower and letting it rejoin does not disrupt the leader', async () => {
     const cluster = await startCluster();
     const client = cluster.client();
     const before = cluster.view();
@@ -246,7 +246,7 @@ describe('Cluster.isolate()', () => {
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(false);
   });
 
-  test('on the leader makes it step down, and follow the new leader after rejoin()', async () => {
+  test('an isolated leader steps down, and follows the new leader after rejoin()', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
@@ -279,7 +279,7 @@ describe('Cluster.onEvent()', () => {
   });
 });
 
-test('the base delay is added to faults, survives healing, applies to new nodes, and is not shown as a fault', () => {
+test('baseDelayMs adds to the injected delay of every link, even after heal() and for new nodes, and does not count as a fault', () => {
   const table = new LinkFaultTable();
   const network = new NetworkFaults(() => undefined, table);
   const readDelay = (from: number, to: number): number => table.sampleDelayMs(from, to, new Random(1));

@@ -24,7 +24,7 @@ test.each([
   ['{"clientPorts":9001}', 'Cluster.start(): clientPorts is 9001, expected true, false or { basePort }'],
   [
     '{"clientPorts":{"port":9001}}',
-    'clientPorts has no option port: it knows basePort, host, strict, forward, connectionsPerAddress, tls, probes',
+    'clientPorts has no option port: valid options: basePort, host, strict, forward, connectionsPerAddress, tls, probes',
   ],
   ['{"electionMs":60,"heartbeatMs":50}', /^Heartbeats every 50 ms are too rare/],
   ['3', 'Cluster.start() takes its options as an object, and got 3'],

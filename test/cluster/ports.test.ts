@@ -31,7 +31,7 @@ test('ClientPorts.reserve() without a base port reserves distinct free ports', a
   expect(new Set(ports).size).toBe(9);
 });
 
-test('a port stays reserved until it is released for its server', async () => {
+test('a port stays reserved until release() frees it for the server of its node', async () => {
   const ports = await reserve({ connectionsPerAddress: 200 }, 1);
   expect(ports.get(1)).toMatchObject({ connectionsPerAddress: 200 });
   const address = ports.get(1) ?? { host: '', port: 0 };
@@ -47,12 +47,12 @@ test('ClientPorts.add() gives a new node the port that matches its id, or a free
   const otherPorts = await reserve({ basePort: basePort + 2 }, 1);
   expect(await ports.add(2)).toBeUndefined();
   expect(ports.get(2)?.port).toBe(basePort + 1);
-  expect(await ports.add(3)).toMatch(/the port is taken; its clients connect to another port/);
+  expect(await ports.add(3)).toMatch(/the port is taken; the new node serves clients on another port/);
   expect(ports.get(3)?.port).not.toBe(otherPorts.get(1)?.port);
 });
 
 test.each(['127.0.0.1', '0.0.0.0', 'localhost'])(
-  'a reserved port on %s accepts no connection before its server does, and a port in use cannot be reserved',
+  'a reserved port on %s refuses connections until a server listens, and a port that is reserved or in use cannot be reserved',
   async (host) => {
     const probe = await reserve({ host }, 1);
     const port = probe.get(1)?.port ?? 0;

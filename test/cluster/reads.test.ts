@@ -1,11 +1,11 @@
-/** Tests reads at every node of a cluster on real threads, with and without lease reads. */
+/** Tests that reads are linearizable at every node of a real cluster, both with ReadIndex and with a leader lease. */
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
 
 const READ_MODES: readonly (readonly [string, ClusterOptions])[] = [
-  ['through a quorum round', {}],
-  ['from a lease', { leaseReads: true }],
+  ['with ReadIndex', {}],
+  ['with a leader lease', { leaseReads: true }],
 ];
 
 describe.each(READ_MODES)('a read %s', (_, options) => {

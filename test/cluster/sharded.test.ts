@@ -53,7 +53,7 @@ describe('sharded()', () => {
     await expect(store.increment('visits', 0.5)).rejects.toMatchObject({ code: 'bad_request' });
   });
 
-  test('scans all shards in byte order, page by page, and hides the keys of the commit protocol', async () => {
+  test('scans all shards in byte order, page by page, and hides the internal keys of two-phase commit', async () => {
     const { store } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
     const sortedKeys = KEYS.toSorted();
@@ -149,7 +149,7 @@ describe('sharded()', () => {
     { action: 'deletes', watchStart: 'before' },
     { action: 'sets', watchStart: 'after' },
   ])(
-    'a watch sees all changes of a commit that $action keys, if it begins $watchStart the commit and the writer dies',
+    'a watch sees all changes of a transaction that $action keys, although the writer dies (the watch starts $watchStart the commit)',
     makeLongWhere(/deletes|after/),
     async ({ action, watchStart }) => {
       const { store, clients } = await openShards();
@@ -205,7 +205,7 @@ describe('sharded()', () => {
     expect((await store.scan('')).map(({ key, value }) => `${String(key)}=${String(value)}`)).toEqual(['k=k']);
   });
 
-  test('rejects keys that are reserved for the commit protocol', async () => {
+  test('rejects keys that are reserved for two-phase commit', async () => {
     const { store } = await openShards();
     for (const key of ['\0lock\0a', ''])
       await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
@@ -218,10 +218,13 @@ function readAll(store: ClusterClient): Promise<readonly (string | undefined)[]>
   return Promise.all(KEYS.map((key) => store.getText(key)));
 }
 
-describe('Expiring keys, written across shards by a client that dies after the commit decision,', () => {
+describe('Keys with a TTL from a cross-shard transaction whose client dies after the commit decision', () => {
   const TTL_MS = 3000;
 
-  /** Commits a transaction but applies none of it, and returns the time of the commit. */
+  /**
+   * Runs a transaction whose client dies after it records the commit decision and before it applies any write. Returns the time
+   * of the commit.
+   */
   async function commitAndDie(store: ClusterClient, clients: readonly StoreClient[]): Promise<number> {
     for (const key of KEYS) await store.set(key, 'old');
     let isDead = false;

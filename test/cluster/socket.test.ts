@@ -1,4 +1,4 @@
-/** Tests how the transport between processes reconnects to a peer that returns. */
+/** Tests how the transport between processes reconnects to a peer that comes back online. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/socket.ts';

@@ -5,7 +5,7 @@ import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';
 import { resolvePackageFile } from '../../src/cluster/package-files.ts';
 
-test('a stack trace of a node’s thread names the line of the source', async () => {
+test('a stack trace from a node’s thread points to the line in the TypeScript source', async () => {
   // The worker data contains no message ports, so the start fails, and the thread throws at the line that reports the failure.
   const thread = new Worker(resolvePackageFile('#workers/node'), {
     workerData: {},

@@ -1,4 +1,4 @@
-/** Tests that the stack trace of every client error names the line of the program that awaits the call. */
+/** Tests that the stack trace of every client error includes the application function that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
 import { connectWithRetries } from '../support/connect.ts';
@@ -9,36 +9,36 @@ type Call = (client: ClusterClient) => Promise<unknown>;
 const { signal } = new AbortController();
 
 /** These two helpers await a call in a named function, whose name the test looks for in the stack trace. */
-const createLoop = (open: (client: ClusterClient) => AsyncIterable<unknown>): Call =>
+const wrapIteration = (open: (client: ClusterClient) => AsyncIterable<unknown>): Call =>
   async function awaitingCaller(client) {
     for await (const item of open(client)) void item;
   };
-const createCall = (begin: (client: ClusterClient) => PromiseLike<unknown>): Call =>
+const wrapCall = (begin: (client: ClusterClient) => PromiseLike<unknown>): Call =>
   async function awaitingCaller(client) {
     await begin(client);
   };
 
 const CALLS: Readonly<Record<string, Call>> = {
-  get: createCall((client) => client.get('a')),
-  set: createCall((client) => client.set('a', '1')),
-  cas: createCall((client) => client.cas('a', '1', '2')),
-  clear: createCall((client) => client.clear('a')),
-  increment: createCall((client) => client.increment('a')),
-  transaction: createCall((client) => client.transaction((tx) => tx.get('a'))),
-  'transaction that only writes': createCall((client) => client.transaction((tx) => tx.set('b', '1'))),
-  scan: createCall((client) => client.scan('a')),
-  'loop over scan': createLoop((client) => client.scan('a')),
-  watch: createLoop((client) => client.watch('a')),
-  'watch that begins with the existing keys': createLoop((client) => client.watch('a', { after: 0 })),
-  'watch with a signal': createLoop((client) => client.watch('a', { signal })),
-  'watch with a wrong option': createLoop((client) => client.watch('a', { after: -1 })),
+  get: wrapCall((client) => client.get('a')),
+  set: wrapCall((client) => client.set('a', '1')),
+  cas: wrapCall((client) => client.cas('a', '1', '2')),
+  clear: wrapCall((client) => client.clear('a')),
+  increment: wrapCall((client) => client.increment('a')),
+  transaction: wrapCall((client) => client.transaction((tx) => tx.get('a'))),
+  'transaction that only writes': wrapCall((client) => client.transaction((tx) => tx.set('b', '1'))),
+  scan: wrapCall((client) => client.scan('a')),
+  'loop over scan': wrapIteration((client) => client.scan('a')),
+  watch: wrapIteration((client) => client.watch('a')),
+  'watch that begins with the existing keys': wrapIteration((client) => client.watch('a', { after: 0 })),
+  'watch with a signal': wrapIteration((client) => client.watch('a', { signal })),
+  'watch with a wrong option': wrapIteration((client) => client.watch('a', { after: -1 })),
 };
 
 describe.each([
   ['one cluster', 1, true],
   ['shards', 2, true],
-  ['shards that were never reached', 2, false],
-])('a client of %s', makeLongWhere(/shards/), (_, clusterCount, hasReachedStore) => {
+  ['shards that it has not used yet', 2, false],
+])('a client of %s', makeLongWhere(/shards/), (_, clusterCount, isOpenedByConnect) => {
   let client: ClusterClient;
 
   beforeAll(async () => {
@@ -49,7 +49,7 @@ describe.each([
     const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
     // Wait until the clusters are ready, using a temporary client with the long default timeout.
     await (await connect(endpoint)).close();
-    client = hasReachedStore
+    client = isOpenedByConnect
       ? await connectWithRetries(endpoint, { timeoutMs: 1000 })
       : sharded(await Promise.all(endpoint.split('+').map((each) => connectWithRetries(each, { timeoutMs: 1000 }))));
     await stop();
@@ -57,7 +57,7 @@ describe.each([
 
   afterAll(() => client.close());
 
-  test('names the caller of each method when the store is down', async () => {
+  test('includes the caller in the stack trace of each method’s error when the cluster is down', async () => {
     const stacks = await Promise.all(
       Object.entries(CALLS).map(async ([name, run]) => {
         const error = await run(client).catch((thrown: unknown) => thrown);

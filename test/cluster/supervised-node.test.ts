@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { startCluster, until } from './support.ts';
 
-test('the supervisor does not retain the result of a call while the thread lives', async () => {
+test('the supervisor lets the result of a call be garbage-collected while the node’s thread is still running', async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage: unknown = runInNewContext('gc');
   if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');

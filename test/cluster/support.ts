@@ -1,6 +1,6 @@
 /**
- * Helpers for the tests of real clusters. They start clusters that stop with their test, wait with a deadline, and send JSON
- * lines.
+ * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for a condition, and sending
+ * JSON-lines requests.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,7 +15,7 @@ import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster
 import { OxideError } from '../../src/lib/errors.ts';
 
 const POLL_MS = 10;
-/** The deadline is far longer than any wait on an idle machine. Tests wait for conditions, and do not use it to measure time. */
+/** This deadline only catches hangs, so it is far longer than any expected wait. */
 const DEADLINE_MS = 20_000;
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
@@ -70,7 +70,7 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Collects a cluster's events from now on, starting with its recent ones. */
+/** Returns an array that holds the cluster's recent events, and to which all future events are appended. */
 export function collectEvents(cluster: Cluster): readonly ClusterEvent[] {
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => events.push(event));

@@ -62,7 +62,7 @@ describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real
     await client.close();
   });
 
-  test('has the same limits as a plain set and as a set in a transaction', async () => {
+  test('enforces the same request size limit as set() without a TTL and as tx.set()', async () => {
     const client = await open();
     const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
     const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
@@ -223,7 +223,7 @@ describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|a real etcd
 
 describe('transaction()', () => {
   test(
-    'waits for its client’s other transactions on the same keys, instead of conflicting with them and retrying',
+    'queues transactions of one client that use the same keys, so that they rarely conflict and retry',
     LONG,
     async () => {
       const client = cluster.client();
@@ -267,7 +267,7 @@ describe('transaction()', () => {
     ['a key that was absent', () => cluster.client().set('seen/absent', '2'), 3],
     ['a key added to a scanned range', () => cluster.client().set('seen/c', '2'), 3],
     ['a key deleted from a scanned range', () => cluster.client().delete('seen/b'), 1],
-  ])('runs again when somebody changes what it read: %s', async (_description, interfere, keyCount) => {
+  ])('retries if another client changes what it has read: %s', async (_description, interfere, keyCount) => {
     const client = cluster.client();
     for (const key of ['seen/absent', 'seen/c', 'result']) await client.delete(key);
     for (const key of ['seen/a', 'seen/b']) await client.set(key, '1');
@@ -310,7 +310,7 @@ describe('transaction()', () => {
     await expect(lateCall).rejects.toThrow('its function must await all its calls');
   });
 
-  test('reports when it is too large', async () => {
+  test('is rejected if it has too many operations', async () => {
     const oversized = cluster.client().transaction((tx) => {
       // This is one more operation than `TXN_OPERATIONS_MAX`.
       for (let i = 0; i < 129; i++) tx.set(`many/${i}`, 'x');
@@ -354,7 +354,7 @@ describe('lock()', () => {
     await sleep(50);
     const firstWrite = await client.write('index', '1');
     await sleep(300);
-    // One entry for the lease clock may have been appended.
+    // The leader may have appended one entry that checkpoints lease time.
     expect((await client.write('index', '2')).index).toBeLessThanOrEqual(firstWrite.index + 2);
     const freedMs = performance.now();
     for (const resolve of resolvers) resolve();
@@ -371,7 +371,7 @@ describe('lock()', () => {
 });
 
 describe('lock() on a key that is taken', () => {
-  test('can be awaited by a client with a short request timeout', async () => {
+  test('keeps waiting for longer than the request timeout of its client', async () => {
     const holder = cluster.client();
     const client = cluster.client({ timeoutMs: 100 });
     const holding = holder.lock('busy', () => sleep(400));
@@ -380,11 +380,11 @@ describe('lock() on a key that is taken', () => {
     await holding;
   });
 
-  test('is rejected if the key is an ordinary key, which nobody would ever release', async () => {
+  test('is rejected if the key holds an ordinary value instead of a lock, because it would never be released', async () => {
     const client = cluster.client();
     await client.set('plain', '1');
     const locking = client.lock('plain', () => undefined);
-    await expect(locking).rejects.toThrow('an ordinary key of the store: choose another');
+    await expect(locking).rejects.toThrow('already exists and is not a lock: choose another name');
   });
 });
 
@@ -437,7 +437,7 @@ describe('watch()', () => {
     expect(received).toEqual(['now/a a1', 'now/b b3', 'now/c later']);
   });
 
-  test.each(['in this process', 'over TCP'])('does not block other requests of a client %s', async (where) => {
+  test.each(['in this process', 'over TCP'])('does not block other requests of its client (%s)', async (where) => {
     const addresses = cluster.nodes.map((node) => node.client);
     const client = where === 'over TCP' ? await connect(addresses) : cluster.client();
     const idleWatch = client.watch('never/')[Symbol.asyncIterator]();

@@ -38,7 +38,7 @@ test.each(['memory', 'lsm'] as const)('lagging and new members get a snapshot of
   await expectReplication(cluster, '1');
 });
 
-test('a data directory is reopened on other ports, and with the other transport', async () => {
+test('a cluster restarts from its data directory with different ports, and with a different transport', async () => {
   const dataDir = temporaryDirectory();
   let lastValue: string | undefined;
   for (const [run, kind] of (['tcp', 'tcp', 'channel', 'tcp'] as const).entries()) {

@@ -30,7 +30,7 @@ async function awaitOtherLeader(cluster: Cluster, oldLeaderId: number): Promise<
 describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), (transport) => {
   const getCluster = sharedCluster({ transport });
 
-  test('the view names the transport', async () => {
+  test('view() reports which transport is in use', async () => {
     expect((await getCluster()).view().transport).toBe(transport);
   });
 
@@ -39,7 +39,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     ['isolation', (cluster, id) => cluster.isolate(id)],
     ['blocked outgoing links', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
     ['blocked incoming links', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
-    ['total loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
+    ['100 % message loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
     ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
   ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
     const cluster = await getCluster();
@@ -51,7 +51,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     expect(await cluster.client({ node: id }).getText('b')).toBe(name);
   });
 
-  test('large values cross slow and lossy links, also to a node that restarts', async () => {
+  test('a large value is replicated over slow and lossy links, even to a node that has just restarted', async () => {
     const cluster = await getCluster();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
@@ -121,7 +121,7 @@ describe('over tcp', () => {
     expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
   });
 
-  test('a program without the secret is rejected', async () => {
+  test('the peer port rejects a connection that does not use the cluster’s shared secret', async () => {
     const cluster = await startCluster({ transport, nodes: 1 });
     const events = collectEvents(cluster);
     const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);
@@ -133,7 +133,7 @@ describe('over tcp', () => {
   });
 
   test('a node restarts although its old port is taken, and stop() closes all ports', LONG, async () => {
-    const [cluster, neighbor] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
+    const [cluster, otherCluster] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
     const leader = await cluster.leader();
     const { port } = getPeerAddress(cluster, leader.id);
     await leader.crash();
@@ -143,7 +143,7 @@ describe('over tcp', () => {
     );
     await leader.restart();
     await expectReplication(cluster, 'ours');
-    expect(await neighbor.client().getText('a')).toBeUndefined();
+    expect(await otherCluster.client().getText('a')).toBeUndefined();
     const addresses = cluster.nodes.map(({ id }) => getPeerAddress(cluster, id));
     await cluster.stop();
     for (const address of addresses)

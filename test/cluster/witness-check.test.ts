@@ -1,6 +1,6 @@
 /**
- * Tests data directories of a cluster whose node 3 is a witness, that is, a voter that stores no data. The fixtures were written
- * by the last version that supported witnesses.
+ * Tests that old data directories are rejected if their cluster has a witness, that is, a voter that stores no data. Witnesses
+ * are no longer supported. The fixtures were written by the last version that supported them, and their witness is node 3.
  */
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -49,20 +49,20 @@ describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name
     const dataDir = unpackFixture(name);
     const before = readTree(dataDir);
     await expect(Cluster.start({ dataDir })).rejects.toThrow('witnesses are no longer supported');
-    const inVirtualTime = ClusterDirectory.open(dataDir, {
+    const openingInSimulator = ClusterDirectory.open(dataDir, {
       nodes: undefined,
       engine: undefined,
       name: 'test',
     });
-    await expect(inVirtualTime).rejects.toThrow('witnesses are no longer supported');
+    await expect(openingInSimulator).rejects.toThrow('witnesses are no longer supported');
     expect(readTree(dataDir)).toEqual(before);
   });
 });
 
 test('inspect() does not report the log of a witness as damaged', () => {
-  const work = inspect({ path: join(unpackFixture('log'), 'node-3'), verify: true });
-  let step = work.next();
-  while (step.done !== true) step = work.next();
+  const inspectionSteps = inspect({ path: join(unpackFixture('log'), 'node-3'), verify: true });
+  let step = inspectionSteps.next();
+  while (step.done !== true) step = inspectionSteps.next();
   expect(JSON.stringify(step.value.findings)).toContain('it belongs to a witness');
   expect(step.value.findings).toHaveLength(1);
 });
