@@ -74,7 +74,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   const scenarios: readonly Scenario[] = [
     { name: 'a checkpoint', run: (store) => void saveCheckpoint(store, { index: 9, term: 2 }, ['new']) },
     {
-      name: 'receiving and installing',
+      name: 'receiving and installing a snapshot',
       run: (store) => {
         const incoming = store.receive(identity);
         deliverParts(incoming, parts, new Random('way'));
@@ -98,17 +98,17 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
                 if (canInjectFault(fault, call.kind)) callsLeft -= 1;
                 return callsLeft === 0 && canInjectFault(fault, call.kind) ? fault : undefined;
               };
-              let isDone = false;
+              let hasSucceeded = false;
               try {
                 run(store);
-                isDone = true;
+                hasSucceeded = true;
                 isPastLastCall = callsLeft > 0;
               } catch (error) {
                 if (!(error instanceof StorageError || error instanceof PowerCut)) throw error;
                 failures += 1;
               }
               fs.intercept = undefined;
-              checkRecovery(fs, { oldContents, isDone, seed: `${scenarioName}/${n}/${seed}` });
+              checkRecovery(fs, { oldContents, hasSucceeded, seed: `${scenarioName}/${n}/${seed}` });
             }
             if (n > 5000) expect.fail('The operation never completes');
           }
@@ -121,7 +121,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
       ['is durable', false],
       ['can be followed by another checkpoint', true],
     ])(
-      'a checkpoint whose installation fails with ENOSPC at any call, and is then retried, %s',
+      'a checkpoint %s if its installation is retried after ENOSPC, whichever file system call failed',
       (_description, hasNextCheckpoint) => {
         let failures = 0;
         for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
@@ -143,8 +143,9 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           }
           fs.intercept = undefined;
           if (isFatal) {
-            // The installation cannot be retried, because a directory sync has failed or the engine has already installed a part.
-            checkRecovery(fs, { oldContents, isDone: false, seed: `final/${n}` });
+            // The installation cannot be retried, because a directory sync has failed or the engine has already switched partly
+            // to the new checkpoint.
+            checkRecovery(fs, { oldContents, hasSucceeded: false, seed: `final/${n}` });
             continue;
           }
           if (failure !== undefined) store.install(incoming);
@@ -156,7 +157,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
             const next = open(fs.crash(new Random(n), 'worst'));
             expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(collectResults(next.engine)).toEqual(installed.readResults);
-          } else checkRecovery(fs, { oldContents: installed, isDone: true, seed: `room/${n}` });
+          } else checkRecovery(fs, { oldContents: installed, hasSucceeded: true, seed: `room/${n}` });
         }
         expect(failures).toBeGreaterThan(0);
       },
@@ -178,7 +179,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           expect(error).toBeInstanceOf(PowerCut);
         }
         crashedFs.intercept = undefined;
-        checkRecovery(crashedFs, { oldContents, isDone: false, seed: `again/${n}` });
+        checkRecovery(crashedFs, { oldContents, hasSucceeded: false, seed: `again/${n}` });
       }
     });
 
@@ -195,16 +196,17 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   });
 
   /**
-   * Checks that a power cut leaves the old or the new state, that this state is durable, and that the next checkpoint succeeds.
+   * Cuts the power, and checks that the store recovers either the old or the new state. If `hasSucceeded` is set, it must be the
+   * new state. Also checks that the recovered state is durable, and that the next checkpoint succeeds.
    */
   function checkRecovery(
     fs: CrashFileSystem,
-    options: { readonly oldContents: StoreContents; readonly isDone: boolean; readonly seed: string },
+    options: { readonly oldContents: StoreContents; readonly hasSucceeded: boolean; readonly seed: string },
   ): void {
     const crashedFs = fs.crash(new Random(options.seed));
     const contents = readContents(open(crashedFs));
     const isNew = newStates.some((state) => isEqual(state, contents));
-    if (!isNew && (options.isDone || !isEqual(contents, options.oldContents)))
+    if (!isNew && (options.hasSucceeded || !isEqual(contents, options.oldContents)))
       expect.fail(
         `${options.seed}: recovered an unexpected state (index ${String(contents.newest?.meta.index)}, ${contents.readResults.length} read results)`,
       );
@@ -240,7 +242,9 @@ interface DurableState {
   readonly revision: number;
 }
 
-/** Runs a replica that writes, saves and aborts checkpoints, compacts, sends snapshots and loses power, in random order. */
+/**
+ * Performs random operations on a store: writes, saved and aborted checkpoints, compactions, snapshot transfers and power cuts.
+ */
 function runRandomScenario(createStore: StoreFactory, name: string): void {
   const random = new Random(name);
   const open = (disk: CrashFileSystem): CheckpointStore => createStore(disk, DIRECTORY, random.fork('open'));
@@ -287,7 +291,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     store.engine.compact(compactedRevision);
     writer = new VersionWriter([store.engine], durableState.revision);
   };
-  const moveToNewStore = (): void => {
+  const transferSnapshotToNewStore = (): void => {
     advanceCheckpoint(Infinity);
     if (store.newestCheckpoint === undefined) return;
     const disk = newDisk();
@@ -300,7 +304,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     while (incoming.verify().kind === 'inProgress');
     target.install(incoming);
     [fs, store] = [disk, target];
-    checkContents('move');
+    checkContents('snapshot transfer');
     compactedRevision = durableState.compactedRevision;
     store.engine.compact(compactedRevision);
     writer = new VersionWriter([store.engine], durableState.revision);
@@ -317,12 +321,12 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
       store.engine.compact(compactedRevision);
     } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
     else if (choice === 7 && pendingCheckpoint !== undefined && random.chance(0.3)) {
-      // A put that had to wait for the checkpoint may have run the checkpoint to completion.
+      // A put may have had to wait for the checkpoint. In that case, the put has already completed the checkpoint.
       if (store.newestCheckpoint?.meta.index === index) durableState = pendingCheckpoint.nextState;
       pendingCheckpoint.writer.abort();
       pendingCheckpoint = undefined;
     } else if (choice === 8 && random.chance(0.5)) restart();
-    else if (choice === 9 && random.chance(0.4)) moveToNewStore();
+    else if (choice === 9 && random.chance(0.4)) transferSnapshotToNewStore();
   }
   restart();
 }

@@ -1,6 +1,6 @@
 /**
- * The conformance suite for {@link CheckpointStore}, on a disk that loses unsynced writes. The tests of each implementation call
- * it.
+ * The conformance suite for {@link CheckpointStore}. It runs on a simulated disk that loses unsynced writes. Each
+ * implementation's test file runs this suite.
  */
 import { describe, expect, test } from 'vitest';
 
@@ -33,11 +33,12 @@ import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
 /**
- * State lines that could confuse a line-based file format, such as blank lines and lines that look like the file's own records.
+ * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file format, because
+ * they are blank or look like the file's own records.
  */
 const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
-export function checkpointStoreConformance(name: string, createStore: StoreFactory): void {
+export function describeCheckpointStore(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
   const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
@@ -232,7 +233,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       secondSource.close();
     });
 
-    test('a checkpoint whose parts are lost and duplicated in transit is installed durably and unchanged', () => {
+    test('a checkpoint is installed durably and unchanged, although the network drops and duplicates some of its parts', () => {
       for (const seed of ['a', 'b', 'c']) {
         const { store } = createStoreWithCheckpoint(seed);
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
@@ -254,7 +255,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       }
     });
 
-    test('an engine accepts writes after an installation, and its checkpoint can be sent to another store', () => {
+    test('after install(), a store accepts writes and can send its next checkpoint to another store', () => {
       const { store } = createStoreWithCheckpoint();
       const { fs, store: target } = createStoreWithCheckpoint('another');
       saveCheckpoint(store, { index: 9, term: 2 });
@@ -361,7 +362,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       source.close();
     });
 
-    test('corruption on disk causes an error or has no effect on the contents', () => {
+    test('corruption on disk is either detected or harmless', () => {
       const random = new Random('rot');
       const { fs, store } = createStoreWithCheckpoint();
       saveCheckpoint(store, { index: 6, term: 1 }, ['six']);

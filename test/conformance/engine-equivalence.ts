@@ -5,7 +5,11 @@ import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 
-/** @param size.sequences the maximum number of random sequences. A failure names the seed that reproduces it */
+/**
+ * Declares a test that compares two engines on random sequences of operations. A failure reports the seed that reproduces it.
+ *
+ * @param size the maximum number of sequences, and the number of steps in each
+ */
 export function describeEngineEquivalence(
   name: string,
   factories: { readonly a: EngineFactory; readonly b: EngineFactory },

@@ -1,4 +1,4 @@
-/** The conformance suite for {@link FileSystem}. The tests of each implementation call it. */
+/** The conformance suite for {@link FileSystem}. Each implementation's test file runs this suite. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -14,7 +14,7 @@ export interface FileSystemSubject {
   readonly dispose: () => void;
 }
 
-export function fileSystemConformance(name: string, createSubject: () => FileSystemSubject): void {
+export function describeFileSystem(name: string, createSubject: () => FileSystemSubject): void {
   describe(`FileSystem conformance: ${name}`, () => {
     let subject: FileSystemSubject;
     let fs: FileSystem;
@@ -54,7 +54,7 @@ export function fileSystemConformance(name: string, createSubject: () => FileSys
       expect(() => fs.open(resolvePath('nowhere/a'), 'create')).toThrow(StorageError);
     });
 
-    test('errors are StorageErrors with the cause', () => {
+    test('errors are StorageErrors whose cause is the system error', () => {
       const error = captureError(() => fs.open(resolvePath('missing'), 'read'));
       expect(error).toBeInstanceOf(StorageError);
       expect(error).toMatchObject({ cause: { code: 'ENOENT' } });
@@ -79,7 +79,7 @@ export function fileSystemConformance(name: string, createSubject: () => FileSys
       file.close();
     });
 
-    test('read() is short only at the end of the file', () => {
+    test('read() returns fewer bytes than requested only at the end of the file', () => {
       writeFile('a', 'hello');
       const file = fs.open(resolvePath('a'), 'read');
       expect(Buffer.from(file.read(1, 3)).toString()).toBe('ell');
@@ -99,7 +99,7 @@ export function fileSystemConformance(name: string, createSubject: () => FileSys
       expect(readFile('a')).toBe('hello');
     });
 
-    test('truncate() shortens, and lengthens with zeros', () => {
+    test('truncate() shrinks a file, or extends it with zeros', () => {
       writeFile('a', 'hello');
       const file = fs.open(resolvePath('a'), 'readWrite');
       file.truncate(2);
@@ -162,7 +162,7 @@ export function fileSystemConformance(name: string, createSubject: () => FileSys
       expect(() => fs.syncDirectory(resolvePath('missing'))).toThrow(/ENOENT/);
     });
 
-    test('syncDirectory() accepts a disk that cannot sync directories', () => {
+    test('syncDirectory() succeeds on a file system that does not support syncing directories', () => {
       expect(fs.list(subject.unsyncableDirectory).length).toBeGreaterThan(0);
       fs.syncDirectory(subject.unsyncableDirectory);
     });

@@ -1,4 +1,7 @@
-/** The conformance suite for {@link Transport}. The tests of each implementation call it with nodes 1 and 2 on a healthy link. */
+/**
+ * The conformance suite for {@link Transport}. Each implementation's test file runs this suite, and provides two connected nodes
+ * with the ids 1 and 2.
+ */
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -53,7 +56,7 @@ export function readEnvelopeNumber(envelope: Envelope): number {
 }
 
 export function describeTransport(name: string, createFixture: () => Promise<TransportFixture>): void {
-  describe(`${name} is a transport`, () => {
+  describe(`Transport conformance: ${name}`, () => {
     let fixture: TransportFixture;
     const receivedNumbers = (id: 1 | 2): readonly number[] =>
       fixture.received(id).map(({ envelope }) => readEnvelopeNumber(envelope));
@@ -143,12 +146,12 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
     test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
       fixture.transport(1).send(2, [createNumberedEnvelope(1)]);
       await eventually(() => expect(receivedNumbers(2)).toEqual([1]));
-      for (const bootNumber of [2, 3]) {
+      for (const startNumber of [2, 3]) {
         await fixture.restart(2);
-        fixture.transport(1).send(2, [createNumberedEnvelope(bootNumber)]);
-        fixture.transport(2).send(1, [createNumberedEnvelope(bootNumber)]);
+        fixture.transport(1).send(2, [createNumberedEnvelope(startNumber)]);
+        fixture.transport(2).send(1, [createNumberedEnvelope(startNumber)]);
         await eventually(() =>
-          expect([receivedNumbers(1).at(-1), receivedNumbers(2)]).toEqual([bootNumber, [bootNumber]]),
+          expect([receivedNumbers(1).at(-1), receivedNumbers(2)]).toEqual([startNumber, [startNumber]]),
         );
       }
     });

@@ -1,4 +1,4 @@
-/** The conformance suite for {@link VersionEngine}. The tests of each implementation call it. */
+/** The conformance suite for {@link VersionEngine}. Each implementation's test file runs this suite. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 import { fromLatin1, toLatin1, textToLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -72,7 +72,9 @@ export function describeVersionEngine(
     });
     afterEach(() => subject.close());
 
-    /** Runs a check twice, because it must hold both for versions in memory and for versions that were flushed. */
+    /**
+     * Runs a check before and after background work, because it must hold both for versions in memory and for flushed versions.
+     */
     const checkBeforeAndAfterFlush = (check: () => void): void => {
       check();
       for (let i = 0; i < 3; i++) {
@@ -100,7 +102,7 @@ export function describeVersionEngine(
       });
     });
 
-    test('get() returns the newest version at or below a revision with every field, even a tombstone', () => {
+    test('get() returns all fields of the newest version at or below a revision, even if that version is a tombstone', () => {
       writer.nextRevision(4);
       writer.put('other', encodeUtf8('x'));
       const first = writer.put('a', encodeUtf8('1'), -(2n ** 63n));
@@ -132,7 +134,7 @@ export function describeVersionEngine(
       });
     });
 
-    test('keys are ordered by bytes and may be any bytes', () => {
+    test('keys may contain any bytes, and are sorted bytewise', () => {
       for (const key of UNUSUAL_KEYS.toReversed()) put(key);
       const sortedKeys = UNUSUAL_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
       checkBeforeAndAfterFlush(() => {
@@ -307,7 +309,7 @@ export function describeVersionEngine(
       subject = createEngine(new Random('another'));
     });
 
-    test('an iterator retains its versions from when it is created, even before the first next()', () => {
+    test('an iterator protects its versions from compaction as soon as it is created, even before the first next()', () => {
       for (const text of ['1', '2', '3']) put('a', text);
       const scan = engine.scan(ALL_KEYS, 1);
       const changes = engine.changes(ALL_KEYS, 1, 3);
@@ -336,7 +338,7 @@ export function describeVersionEngine(
       subject = createEngine(new Random('another'));
     });
 
-    test('compact() keeps what reads at or after its revision need, and ignores a lower revision', () => {
+    test('compact() keeps the versions that are visible at or after its revision, and does nothing if called with a lower revision', () => {
       const model = new FullHistoryEngine();
       writer = new VersionWriter([engine, model]);
       const random = new Random('compact');
@@ -388,7 +390,7 @@ export function describeVersionEngine(
   });
 
   describeEngineEquivalence(
-    `${name} and a list of all versions`,
+    `${name} and a model that keeps all versions`,
     { a: createEngine, b: createFullHistoryEngine },
     size,
   );

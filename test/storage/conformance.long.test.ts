@@ -3,7 +3,7 @@
  */
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
+import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { useMoreIterations } from '../support/iterations.ts';
 import { createSubject } from './lsm/lsm-subject.ts';
@@ -15,8 +15,8 @@ describeVersionEngine('LsmEngine with a background compactor', (random) => creat
   sequences: 60,
   steps: 300,
 });
-checkpointStoreConformance('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));
-checkpointStoreConformance(
+describeCheckpointStore('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));
+describeCheckpointStore(
   'LsmStore',
   (fs, directory, random) =>
     new LsmStore({ fs, directory, options: randomOptions(random), manifestEditBytesMax: 1500 }),

@@ -10,7 +10,7 @@ import { Random } from '../../src/lib/random.ts';
 import { getParentPath, readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
-import { fileSystemConformance } from '../conformance/file-system.ts';
+import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { failNthCall } from '../support/disk-faults.ts';
@@ -20,13 +20,13 @@ function createTemporaryDirectory(): { readonly root: string; readonly dispose: 
   return { root, dispose: () => rmSync(root, { recursive: true }) };
 }
 
-fileSystemConformance('NodeFileSystem', () => ({
+describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
   // Other systems have no well-known directory that cannot be synced.
   unsyncableDirectory: process.platform === 'linux' ? '/proc/self' : '.',
   ...createTemporaryDirectory(),
 }));
-fileSystemConformance('CrashFileSystem', () => {
+describeFileSystem('CrashFileSystem', () => {
   const fs = new CrashFileSystem();
   fs.makeDirectory('/disk/root');
   fs.makeDirectory('/share/data');

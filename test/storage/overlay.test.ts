@@ -4,9 +4,9 @@ import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { OverlayFileSystem } from '../../src/storage/overlay.ts';
-import { fileSystemConformance } from '../conformance/file-system.ts';
+import { describeFileSystem } from '../conformance/file-system.ts';
 
-fileSystemConformance('OverlayFileSystem', () => {
+describeFileSystem('OverlayFileSystem', () => {
   const base = new CrashFileSystem();
   base.makeDirectory('/disk/root');
   base.makeDirectory('/share/data');
