@@ -1,6 +1,6 @@
 /**
- * Typical mistakes, each as an edit of a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". A name with a
- * prefix, such as `ticking:`, edits that solution instead of the reference solution.
+ * Typical mistakes, each expressed as edits to a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". The
+ * edits apply to the reference solution, unless the bug's name begins with the name of another solution, such as `ticking:`.
  */
 import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
 import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
@@ -44,12 +44,12 @@ const ELECTION_BUGS: readonly Bug[] = [
   { name: 'majority too large', stage: 1, edits: [['+ 1) / 2', '+ 1) / 2 + 1']] },
   { name: 'fixed timeout', stage: 1, edits: [['150 + 150 * this.io.random()', '200']] },
   {
-    name: 'heartbeat resets no timer',
+    name: 'heartbeat does not reset the election timer',
     stage: 1,
     edits: [["this.role = 'follower'; this.resetTimer();", "this.role = 'follower';"]],
   },
   {
-    name: 'deposed leader has no timer',
+    name: 'deposed leader does not start its election timer',
     stage: 2,
     edits: [["if (this.role === 'leader') this.resetTimer();", '']],
   },
@@ -103,7 +103,7 @@ const ELECTION_BUGS: readonly Bug[] = [
 /** Bugs in replication, commitment and applying. */
 const LOG_BUGS: readonly Bug[] = [
   {
-    name: 'old leader obeyed',
+    name: 'follower accepts entries from a stale leader',
     stage: 3,
     edits: [['if (m.term < this.currentTerm) return this.reply(from, false, 0);', '']],
   },
@@ -113,7 +113,7 @@ const LOG_BUGS: readonly Bug[] = [
     edits: [['let index = m.prevLogIndex;', 'let index = m.prevLogIndex; this.log.length = index + 1;']],
   },
   {
-    name: 'overwrites, and keeps the rest',
+    name: 'overwrites a conflicting entry, but keeps the entries after it',
     stage: 2,
     edits: [['this.log.splice(index, Infinity, entry)', 'this.log[index] = entry']],
   },
@@ -133,7 +133,7 @@ const LOG_BUGS: readonly Bug[] = [
     edits: [...EMPTY_HEARTBEATS, ['Math.min(m.leaderCommit, index)', 'Math.min(m.leaderCommit, this.lastIndex)']],
   },
   {
-    name: 'follower reports the length of its log',
+    name: 'follower reports its last index as matchIndex',
     stage: 2,
     edits: [['this.reply(from, true, index);', 'this.reply(from, true, this.lastIndex);']],
   },
@@ -143,7 +143,7 @@ const LOG_BUGS: readonly Bug[] = [
     edits: [["'leader' || m.term !== this.currentTerm", "'leader'"]],
   },
   {
-    name: 'matchIndex from the log at the reply',
+    name: 'matchIndex set to the last index of the leader when a reply arrives',
     stage: 2,
     edits: [['Math.max(this.matchIndex[from], m.matchIndex)', 'this.lastIndex']],
   },
@@ -176,7 +176,7 @@ const LOG_BUGS: readonly Bug[] = [
     edits: [['if (this.log[median]?.term === this.currentTerm) ', '']],
   },
   {
-    name: 'batching: matchIndex from nextIndex',
+    name: 'batching: matchIndex derived from nextIndex',
     file: 'batching.ts',
     stage: 3,
     edits: [['Math.max(peer.match, m.matchIndex)', 'peer.next - 1']],
@@ -272,7 +272,10 @@ export interface Deviation extends Fixture {
   readonly expectedNote: RegExp;
 }
 
-/** These nodes deviate from Figure 2, but are safe, and make progress under fair timeouts. They pass with a note. */
+/**
+ * These nodes deviate from Figure 2, but they are safe, and they make progress as long as election timeouts are random. The lab
+ * passes them, and adds a note to its report.
+ */
 export const DEVIATIONS: readonly Deviation[] = [
   {
     name: 'candidate ignores the leader of its term',
@@ -308,7 +311,10 @@ export const DEVIATIONS: readonly Deviation[] = [
   },
 ];
 
-/** These nodes implement Raft correctly, but break conventions of the lab. The error must point at a line that breaks one. */
+/**
+ * These nodes implement Raft correctly, but use features that the lab forbids, such as real timers and `await`. The error must
+ * point to a line that uses such a feature.
+ */
 export const UNCONVENTIONAL_NODES: readonly Fixture[] = [
   { name: 'course: real timers', file: 'course/raft.ts' },
   {

@@ -13,7 +13,7 @@ import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from './ve
  */
 const SAMPLE: ReadonlySet<string> = new Set([
   'repeated vote counted',
-  'deposed leader has no timer',
+  'deposed leader does not start its election timer',
   'only the last term compared',
   'hurried: vote needs both a newer and a longer log',
   'always truncates',
@@ -37,7 +37,7 @@ test('the sample names only fixtures that exist', () => {
   expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(SAMPLE.size);
 });
 
-test.for(BUGS.filter(isSelected))('the bug $name is found no later than in stage $stage', async (bug) => {
+test.for(BUGS.filter(isSelected))('the bug "$name" is found in stage $stage or earlier', async (bug) => {
   const result = await checkFixture(bug, 1);
   expect(isBugFound(bug, result), summarizeResult(result)).toBe(true);
 });

@@ -1,4 +1,7 @@
-/** Tests that a report names the node that made the mistake and the step of the mistake, and lists only the broken rule. */
+/**
+ * Tests that a report identifies the node and the step in which a mistake was made, and cites only the rule of Figure 2 that was
+ * violated.
+ */
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { BUGS } from './bugs.ts';
@@ -8,7 +11,7 @@ import { checkFixture } from './verdicts.ts';
 test.for([
   ['always truncates', 'follower', 'message', RULES.conflict],
   ['heartbeat skips the consistency check', 'follower', 'message', RULES.consistencyCheck],
-  ['follower reports the length of its log', 'follower', 'message', RULES.matchIndex],
+  ['follower reports its last index as matchIndex', 'follower', 'message', RULES.matchIndex],
   ['current term sent as lastLogTerm', 'candidate', 'timer', RULES.voteArguments],
   ['hurried: vote needs both a newer and a longer log', 'follower', 'message', RULES.upToDate],
   ['hurried: matchIndex kept from an earlier term', 'leader', 'message', RULES.leaderState],
@@ -27,7 +30,7 @@ test.for<[string, Edit, RegExp]>([
     ['log.slice(prevLogIndex + 1)', 'log.splice(prevLogIndex + 1)'],
     /afterwards its own log is/,
   ],
-  ['the placeholder is applied', ['++this.lastApplied', 'this.lastApplied++'], /io\.apply\(null\)/],
+  ['the placeholder entry at index 0 is applied', ['++this.lastApplied', 'this.lastApplied++'], /io\.apply\(null\)/],
   [
     'the heartbeat timer does nothing',
     ["'heartbeat') this.broadcast();", "'heartbeat') return;"],
@@ -39,7 +42,7 @@ test.for<[string, Edit, RegExp]>([
     /constructor got .*"votedFor":\d/,
   ],
   [
-    'the constructor persists first',
+    'the constructor persists before it restores the saved state',
     ['Object.assign(this, saved);', 'this.save(); Object.assign(this, saved);'],
     /its constructor persisted/,
   ],

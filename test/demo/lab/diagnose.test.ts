@@ -48,7 +48,7 @@ test.for<[string, Edit, RegExp, string]>([
 ])('names the cause if %s', async ([, edit, text, rule]) => {
   const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
     const simulation = startSimulation(path);
-    // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
+    // Force a split vote before the liveness check, so that every node has voted and a second election is needed.
     for (const { id } of simulation.nodes)
       simulation.execute({ id, node: id, trigger: { kind: 'timer' }, randomValue: id / 4 });
     try {

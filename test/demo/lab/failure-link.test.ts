@@ -42,10 +42,10 @@ test('the URL fragment of a long run keeps only the first 1000 steps, but its tr
 const serializeFailure = (overrides: object): string => JSON.stringify({ ...FAILURE, stepCount: 1, ...overrides });
 
 test.each([
-  ['unpacks to too many bytes', serializeFailure({}) + ' '.repeat(4_000_000), 'too long'],
+  ['decompresses to too many bytes', serializeFailure({}) + ' '.repeat(4_000_000), 'too long'],
   ['is not JSON', '{', 'invalid'],
   ['has too many steps', serializeFailure({ steps: Array.from({ length: 4001 }, () => TICK_STEP) }), 'steps is a list'],
-  ['names an impossible node', serializeFailure({ nodes: [1000] }), 'nodes[0] is 1000'],
+  ['has a node id that is out of range', serializeFailure({ nodes: [1000] }), 'nodes[0] is 1000'],
   ['has an unknown input', serializeFailure({ steps: [{ ...TICK_STEP, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object in place of a string', serializeFailure({ text: {} }), 'text is an object'],
 ])('rejects a URL fragment that %s', async (_, json, reason) => {

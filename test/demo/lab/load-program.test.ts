@@ -1,4 +1,4 @@
-/** Tests that every way of writing a student's node either works, or gets an error with the source line and a remedy. */
+/** Tests that a student's code either loads and runs, or produces an error that shows the source line and suggests a fix. */
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/demo/lab/protocol.ts';
@@ -68,7 +68,7 @@ describe('loading', () => {
       'let n = 0; a: for (const i of [1, 2]) for (;;) { n++; continue a; } do n++; while (n < 5); if (n < 0) for (const k in {}) n = 0; else n += 2;',
       'n',
     ],
-  ])('%s work', (_, top, term) => {
+  ])('supports %s', (_, top, term) => {
     expect(readState(createNodeSource(`this.currentTerm = ${term}`, { top })).currentTerm).toBe(7);
   });
 
@@ -108,7 +108,7 @@ describe('loading', () => {
     for (const id of [1, 4]) expect(readPrintedLines(program.handle(id, TIMER, 0))).toEqual(['1']);
   });
 
-  test('random numbers differ from each other, and are determined by the random value of the event', () => {
+  test('random numbers differ from each other, and are the same whenever the event is replayed', () => {
     const source = createNodeSource(
       'for (let i = 0; i < 10; i++) console.log(Math.random() + "", this.io.random() + "");',
     );
@@ -131,7 +131,7 @@ describe('the state of a node', () => {
   const entry = { term: 1, command: 'a' };
 
   test.each([
-    ['a placeholder', '', 1],
+    ['a placeholder entry at index 0', '', 1],
     ['a null placeholder', 'log = [null];', 1],
     ['a placeholder and an initial commitIndex of -1', 'commitIndex = -1;', 1],
     ['an unused index 0', 'log = [];', 1],
@@ -168,7 +168,7 @@ describe('the state of a node', () => {
   });
 });
 
-describe('an error', () => {
+describe('error reporting', () => {
   test.each([
     ["this.role = 'leeder';", /spelled 'leeder'/],
     ["if (this.role === 'Follower') return;", /spelled 'Follower'/],
@@ -199,7 +199,7 @@ describe('an error', () => {
     ['const s = new Set([0]); s.forEach((n) => s.add(n + 1));', /again and again/],
     ['this.onTimer();', /calls itself/],
     ['for (;;) this.io.send(2, {});', /more than 500/],
-  ])('names the line of the statement %s', (body, message) => {
+  ])('points to the line of the statement %s', (body, message) => {
     const error = readError(createNodeSource(body));
     expect(error).toMatchObject({ message: expect.stringMatching(message), remedy: expect.any(String) });
     expect(error.location).toEqual({ file: 'raft.ts', line: 7, source: body.split('\n')[0] });
@@ -218,7 +218,7 @@ describe('an error', () => {
     ['a missing field', createNodeSource('').replace('currentTerm', 'term'), 'convention', 2],
     ['a private field', createNodeSource('').replace('role', '#role'), 'convention', 3],
     ['a numeric role', createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }), 'convention', 1],
-  ])('names the line that has %s', (_, source, kind, line) => {
+  ])('points to the line that has %s', (_, source, kind, line) => {
     expect(readError(source)).toMatchObject({ kind, location: { line } });
   });
 
@@ -232,12 +232,12 @@ describe('an error', () => {
     expect(readError(createNodeSource(body)).message).toBe(message);
   });
 
-  test('is reported if an entry stores its command in a field with another name', () => {
+  test('suggests the field name `command` if an entry stores its command under another name', () => {
     const source = createNodeSource('').replace('term: 1, command', 'term: 1, value: command');
     expect(readError(source, { kind: 'command', command: 'a' }).remedy).toContain('{ term, command }');
   });
 
-  test('in an imported file names that file and the line, and shows the fields of the node', () => {
+  test('for an error in an imported file, shows that file, the line and the fields of the node', () => {
     const raft = createNodeSource('read();', { top: "import { read } from './lib/b';" });
     expect(
       readError({ 'raft.ts': raft, 'lib/b.ts': 'type A = 1;\r\nexport const read = (a: A) => a.term;\r\n' }),

@@ -1,6 +1,6 @@
 /**
- * Stage 4 crashes a node whenever it has sent a message that depends on unsaved state. The run fails only if a safety property is
- * violated.
+ * Tests stage 4 of the lab, which crashes a node whenever it has sent a message that depends on state it has not persisted. Such
+ * a run fails only if the lost state leads to a safety violation.
  */
 import { expect, test } from 'vitest';
 import { Adversary } from '../../../src/demo/lab/adversary.ts';
@@ -11,10 +11,13 @@ import { LabSimulation } from '../../../src/demo/lab/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, withFixture } from './fixtures.ts';
 
-const FORGETS_CANDIDACY: Edit = ['new Set([this.io.id]); this.save();', 'new Set([this.io.id]);'];
-const FORGETS_STEP_DOWN: Edit = ['this.votedFor = null; this.save();', 'this.votedFor = null;'];
-const FORGETS_COMMAND: Edit = ['command }); this.save();', 'command });'];
-const SAVES_AFTER_EACH_REQUEST: Edit = ['lastLogIndex, lastLogTerm });', 'lastLogIndex, lastLogTerm }); this.save();'];
+const NO_SAVE_AFTER_OWN_VOTE: Edit = ['new Set([this.io.id]); this.save();', 'new Set([this.io.id]);'];
+const NO_SAVE_AFTER_STEP_DOWN: Edit = ['this.votedFor = null; this.save();', 'this.votedFor = null;'];
+const NO_SAVE_AFTER_COMMAND: Edit = ['command }); this.save();', 'command });'];
+const SAVE_AFTER_EACH_REQUEST_VOTE: Edit = [
+  'lastLogIndex, lastLogTerm });',
+  'lastLogIndex, lastLogTerm }); this.save();',
+];
 const RESTORE_CODE = 'Object.assign(this, saved);';
 
 /** Plays runs of stage 4 against the edited reference solution, until one fails. */
@@ -38,16 +41,16 @@ function searchForFailure(
 }
 
 test.for<[string, readonly Edit[]]>([
-  ['its own vote', [FORGETS_CANDIDACY]],
-  ['its own vote and a later term', [FORGETS_CANDIDACY, FORGETS_STEP_DOWN]],
+  ['its own vote', [NO_SAVE_AFTER_OWN_VOTE]],
+  ['its own vote and a later term', [NO_SAVE_AFTER_OWN_VOTE, NO_SAVE_AFTER_STEP_DOWN]],
   [
-    'a vote that it persists after the reply',
+    'a vote (which it persists only after replying)',
     [
       ['from; this.save();', 'from;'],
       ['voteGranted });', 'voteGranted }); this.save();'],
     ],
   ],
-  ['a command that it appended as leader', [FORGETS_COMMAND]],
+  ['a command that it appended as leader', [NO_SAVE_AFTER_COMMAND]],
   [
     'its no-op entry',
     [
@@ -65,14 +68,14 @@ test.for<[string, readonly Edit[]]>([
     ],
   ],
   [
-    'its term because it restores the term from its last log entry',
+    'its term (which it restores from its last log entry)',
     [[RESTORE_CODE, `${RESTORE_CODE} this.currentTerm = this.log.at(-1).term;`]],
   ],
   [
-    'its own vote because it does not restore that vote',
+    'its own vote (which it persists but does not restore)',
     [[RESTORE_CODE, `${RESTORE_CODE} if (this.votedFor === io.id) this.votedFor = null;`]],
   ],
-  ['everything at its second crash', [[RESTORE_CODE, `this.save(); ${RESTORE_CODE}`]]],
+  ['all its state (which its constructor overwrites on disk)', [[RESTORE_CODE, `this.save(); ${RESTORE_CODE}`]]],
 ])('a node that forgets %s violates a safety property', async ([, edits]) => {
   const { run } = await searchForFailure(edits, 400);
   expect(run?.violation.property).toMatch(/Safety|Log Matching|Leader Completeness|Committed is stored/);
@@ -80,7 +83,7 @@ test.for<[string, readonly Edit[]]>([
 });
 
 test.for<[string, readonly Edit[], RegExp]>([
-  ['a term in which it has neither voted nor stored an entry', [FORGETS_STEP_DOWN], /follower .* currentTerm/],
+  ['a term in which it has neither voted nor stored an entry', [NO_SAVE_AFTER_STEP_DOWN], /follower .* currentTerm/],
   // Section 10.2.1 of the Raft dissertation recommends that a leader sends entries while it is still persisting them.
   [
     'a command that it is still sending',
@@ -96,7 +99,7 @@ test('a node that persists before it sends gets no note', async () => {
 });
 
 test('a crash between two sends keeps the second message from being sent', () =>
-  withFixture({ name: 'edited', edits: [FORGETS_CANDIDACY, SAVES_AFTER_EACH_REQUEST] }, (path) => {
+  withFixture({ name: 'edited', edits: [NO_SAVE_AFTER_OWN_VOTE, SAVE_AFTER_EACH_REQUEST_VOTE] }, (path) => {
     const simulation = new LabSimulation(loadProgram(path), 3, 4);
     simulation.start(new Random(1));
     const timeoutStep =

@@ -82,7 +82,7 @@ test('a failure shows its steps with what they printed, the final state, the cau
   const result = createResult(steps, { cause: { text: 'n3 votes.', node: 3, step: 1 } });
   expect(`\n${format(result)}`).toMatchInlineSnapshot(`
     "
-    ✓ Stage 1, election: held in 1,400 runs with partitions.
+    ✓ Stage 1, election: passed 1,400 runs with partitions.
     ✗ Stage 2, replication: It did not hold.
       This violates "Some Property": it holds (§5).
 
@@ -117,7 +117,8 @@ test('a failure shows its steps with what they printed, the final state, the cau
   `);
 });
 
-test('the report of a long run collapses each election into one line, except the last election, the one with the cause, and those with printed output', () => {
+test('the report of a long run collapses each uneventful election into one line', () => {
+  // An election is shown in full if it is the last one, contains the step that caused the failure, or has printed output.
   const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
   expect(text.match(/\d+–\d+.*/g)).toEqual([
@@ -127,7 +128,7 @@ test('the report of a long run collapses each election into one line, except the
   expect(text).toMatch(/console: hello.*» 8 .* 15 /s);
 });
 
-test('the report of a long fault-free phase shows an excerpt with the cause, and a summary', () => {
+test('the report of a long liveness check shows only the steps around the cause of the failure, and summarizes the rest', () => {
   const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 2000 } }));
   expect(text.split('\n').length).toBeLessThan(45);
@@ -136,29 +137,34 @@ test('the report of a long fault-free phase shows an excerpt with the cause, and
 
 test('the report of a passing solution says what was checked, and how to check more', () => {
   const text = format({ ...createResult([]), outcome: { kind: 'passed' } });
-  expect(text).toMatch(/held in 1,400 runs with partitions.*--seed 2/s);
+  expect(text).toMatch(/passed 1,400 runs with partitions.*--seed 2/s);
   expect(text).not.toMatch(/correct/i);
 });
 
-test.each([80, 100])("the student's texts stay within %i columns, and cannot control the terminal", (width) => {
-  const hostileText = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
-  const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: hostileText })) };
-  const sent = [{ id: 1, from: 1, to: 5, type: hostileText, json: JSON.stringify({ [hostileText]: [[hostileText]] }) }];
-  const step = { node: 1, state, sent, applied: [hostileText], printed: [hostileText] };
-  const location = { file: hostileText, line: 7, source: hostileText };
-  const error = {
-    kind: 'exception',
-    message: hostileText,
-    remedy: hostileText,
-    location,
-    fields: { [hostileText]: hostileText },
-  } as const;
-  const steps: readonly FailureStep[] = [
-    { ...step, input: { kind: 'timer', name: hostileText } },
-    { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
-  ];
-  const result = createResult(steps, { error, cause: { text: hostileText } }, 5);
-  const lines = format({ ...result, notes: [{ text: hostileText, reread: hostileText }] }, width).split('\n');
-  expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
-  expect(lines.join('')).toContain('xEND');
-});
+test.each([80, 100])(
+  'text from the student’s code stays within %i columns, and cannot control the terminal',
+  (width) => {
+    const hostileText = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
+    const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: hostileText })) };
+    const sent = [
+      { id: 1, from: 1, to: 5, type: hostileText, json: JSON.stringify({ [hostileText]: [[hostileText]] }) },
+    ];
+    const step = { node: 1, state, sent, applied: [hostileText], printed: [hostileText] };
+    const location = { file: hostileText, line: 7, source: hostileText };
+    const error = {
+      kind: 'exception',
+      message: hostileText,
+      remedy: hostileText,
+      location,
+      fields: { [hostileText]: hostileText },
+    } as const;
+    const steps: readonly FailureStep[] = [
+      { ...step, input: { kind: 'timer', name: hostileText } },
+      { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
+    ];
+    const result = createResult(steps, { error, cause: { text: hostileText } }, 5);
+    const lines = format({ ...result, notes: [{ text: hostileText, reread: hostileText }] }, width).split('\n');
+    expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
+    expect(lines.join('')).toContain('xEND');
+  },
+);

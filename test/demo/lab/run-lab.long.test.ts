@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
 import { createNodeSource, writeFiles } from './student-files.ts';
 
-test('running out of memory or time gives a report, with the line if a loop is the cause', async () => {
+test('code that runs out of memory or time produces an error report, which names the line if a loop is the cause', async () => {
   const bodies = [
     'for (let a = [0.5]; ; ) a = a.concat(a);',
     'for (const a = []; ; ) a.push(new Uint8Array(1e7).fill(1));',

@@ -1,6 +1,6 @@
 /**
- * The mutants of the reference solution that pass the lab, each with the reason why it may pass. `npm run tool -- lab` checks
- * this list.
+ * The mutants of the reference solution that pass the lab, each with the reason why passing is the right verdict. `npm run tool
+ * -- lab` checks this list.
  */
 
 export interface SurvivorGroup {
@@ -41,12 +41,13 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   },
   {
     verdict: 'safe and live',
-    reason: 'The term of the placeholder is the same on all nodes, and lower than that of any entry.',
+    reason:
+      'The placeholder entry at index 0 has the same term on all nodes, and that term is lower than that of any real entry.',
     mutants: ['log: log: Entry[] = [{ term: «-1», command: null }];'],
   },
   {
     verdict: 'safe and live',
-    reason: 'The placeholder is applied as a no-op.',
+    reason: 'The placeholder entry at index 0 is applied as a no-op.',
     mutants: ['lastApplied: lastApplied = «-1»;'],
   },
   {
@@ -62,7 +63,7 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   {
     verdict: 'safe and live',
     reason:
-      "The vote is recorded and sent for the voter's own term. A candidate whose earlier log was up to date has every committed entry.",
+      "A stale request may be granted, but the vote is recorded and sent with the voter's current term, so it still votes once per term. The candidate's log was up to date when it sent that request, so it has every committed entry.",
     mutants: ['onRequestVote: const voteGranted = «true» && isFree && isUpToDate;'],
   },
   {
@@ -73,7 +74,7 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   {
     verdict: 'safe and live',
     reason:
-      'Only a candidate of this term gets votes in it, and only one gets a majority. A leader that counts a late vote merely resets nextIndex and matchIndex.',
+      'Only a node that was a candidate in this term receives votes for it, and at most one node receives a majority. If a leader counts a late vote, it merely resets nextIndex and matchIndex.',
     mutants: ['onRequestVoteReply: if («false» || m.term !== this.currentTerm || !m.voteGranted) return;'],
   },
   {
@@ -84,7 +85,7 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   {
     verdict: 'safe and live',
     reason:
-      'A rejection counts as a success up to index 0, which is true. The leader then sends everything after matchIndex.',
+      'The leader treats a rejection as a success with matchIndex 0, which is harmless because all logs match at index 0. It then sends all entries after the matchIndex of that follower.',
     mutants: [
       'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, «true», 0);',
       'onAppendEntries: if (this.log[m.prevLogIndex]?.term !== m.prevLogTerm) return this.reply(from, «true», 0);',
@@ -109,7 +110,8 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   },
   {
     verdict: 'safe and live',
-    reason: 'The placeholder is the same on all nodes. An entry of term 1 is more up-to-date by its index.',
+    reason:
+      'The placeholder entry at index 0 is the same on all nodes. A log that ends in a real entry of term 1 is still more up-to-date, because it is longer.',
     mutants: ['log: log: Entry[] = [{ term: «1», command: null }];'],
   },
   {

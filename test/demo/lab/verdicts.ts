@@ -1,11 +1,14 @@
-/** Runs the lab on fixtures, and says whether its verdict is the right one. The tests and the measurements share these rules. */
+/**
+ * Runs the lab on fixtures, and decides whether its verdicts are correct. Both the tests and `test/bench/lab.ts` use these
+ * functions.
+ */
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
 import type { Bug, Deviation } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
-/** Checks a fixture as the worker of `oxide-kv lab` does, but in this process, whose processor time can be measured. */
+/** Checks a fixture as `oxide-kv lab` does, but without a worker, so that the benchmark can measure the CPU time of the check. */
 export function checkFixture(fixture: Fixture, seed: number): Promise<LabResult> {
   return withFixture(fixture, (path) => checkProgram(loadProgram(path), { seed }));
 }
@@ -27,12 +30,12 @@ export function summarizeResult({ outcome, notes }: LabResult): string {
  * the code from loading does not count.
  */
 export function isBugFound(bug: Bug, result: LabResult): boolean {
-  const hasFailedByStage = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
+  const hasFailedByExpectedStage = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
   const errorKind = findCodeError(result)?.kind;
   // A Raft mistake, such as a wrong index, may cause an exception before it violates a property. That counts as found too,
   // provided that the node has passed at least one stage.
   return (
-    hasFailedByStage &&
+    hasFailedByExpectedStage &&
     (errorKind === bug.errorKind ||
       (bug.errorKind === undefined && errorKind === 'exception' && result.passed.length > 0))
   );

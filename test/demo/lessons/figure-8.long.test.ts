@@ -31,14 +31,14 @@ afterAll(async () => {
 
 test.each([
   ['as written', `${STEP_B}; ${STEP_C}; ${STEP_D}`],
-  ['with a write that names no server', `${STEP_B.replace(' via n5', '')}; ${STEP_C}; ${STEP_D}`],
+  ['with a write that is not sent to a specific node', `${STEP_B.replace(' via n5', '')}; ${STEP_C}; ${STEP_D}`],
   ['slowly', `${STEP_B}; run 1s; crash n5; run 1500ms; restart n1; run 2s; crash n1; run 1500ms; restart n5`],
   [
     'with forced timeouts',
     'crash n1; timeout n5; run 20ms; set x 9 via n5; run 5ms; crash n5; restart n1; run 60ms; timeout n1; run 20ms; timeout n1; run 100ms; restart n5; crash n1',
   ],
-])('steps (b) to (d) solve the level %s, with the term numbers of the paper', async (_, moves) => {
-  const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
+])('steps (b) to (d) solve the level with the term numbers of the paper, when performed %s', async (_, commands) => {
+  const { evidence } = await playLevel(LEVEL, commands.split('; '), executor);
   expect(evidence).toEqual([expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/)]);
   const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.map(({ log }) => log.map(({ term }) => term).join(' '))).toEqual(['1 2', '1 2', '1 2', '1 2', '1 3']);
@@ -51,13 +51,13 @@ test.each([
   [`${STEP_B}; crash n5; restart n1; run until leader n1; ${STEP_D}`, 'was never committed'],
   [`${STEP_B}; ${STEP_C}`, 'That is (c)'],
   [STEP_B, 'That is (b)'],
-])('"%s" does not solve the level, and the feedback says why', async (moves, reason) => {
-  const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
+])('"%s" does not solve the level, and the feedback says why', async (commands, reason) => {
+  const { evidence } = await playLevel(LEVEL, commands.split('; '), executor);
   expect(evidence).toBeUndefined();
   expect(findNearMissFeedback(LEVEL, executor)).toContain(reason);
 });
 
-test('n5 overwrites index 2 once its messages are released', async () => {
+test('n5 overwrites index 2 once the network delivers its delayed messages', async () => {
   await playLevel(LEVEL, LEVEL.solution, executor);
   for (const line of ['release', 'run 200ms']) await executor.perform(parseAction(line));
   const servers = executor.time.trace().at(-1)?.servers ?? [];

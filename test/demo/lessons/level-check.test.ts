@@ -44,7 +44,7 @@ async function findProblems(text: string): Promise<readonly string[]> {
   return problems;
 }
 
-test('parses the extensions and the question of a level, and does not require a seed', () => {
+test('parses the Raft extensions and the quiz question of a level, and does not require a seed', () => {
   const question = {
     text: 'Who leads term 2?',
     choices: new Map([
@@ -91,7 +91,7 @@ test('finds no problem in a level that works', async () => {
 test.each([
   ['run 70ms', 'crash n7', 'The level cannot be played: line 14: "crash n7": there is no n7'],
   ['run 70ms', 'run until leader n3 within 1s', 'line 14: "run until leader n3 within 1s": Expected leader n3'],
-  ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the learner does anything'],
+  ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the student does anything'],
   ['# you', '# you\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
   ['# you', '# you\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
   ['timeout n2', 'crash n3', 'The solution fails: goal "leader n2" (line 5) is not met: n1 leads term 1'],
@@ -110,7 +110,7 @@ test.each([
   ['# you', '# you\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
-  ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
+  ['try: crash n3', 'try: timeout n2', 'The wrong attempt "timeout n2" (line 7) solves the level'],
 ])('reports the problem of a level in which %j is replaced by %j', async (original, replacement, expectedMessage) => {
   expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
     expect.stringContaining(expectedMessage),

@@ -17,15 +17,15 @@ crash n1
 run until leader n2
 `;
 
-/** Builds the link for a level without this program's encoder, as an attacker could. */
-function forgeAddress(source: string): string {
+/** Builds the URL fragment for a level without using `createLevelFragment()`, as an attacker could. */
+function forgeFragment(source: string): string {
   return `level=${deflateRawSync(source).toString('base64url')}`;
 }
 
 test('a level is unchanged after it is encoded in a link and parsed again', async () => {
-  const address = await createLevelFragment(LEVEL_SOURCE);
-  expect(address).toMatch(/^level=[\w-]{200,300}$/);
-  expect(await parseLevelFragment(address)).toEqual(parseLevel(LEVEL_SOURCE));
+  const fragment = await createLevelFragment(LEVEL_SOURCE);
+  expect(fragment).toMatch(/^level=[\w-]{200,300}$/);
+  expect(await parseLevelFragment(fragment)).toEqual(parseLevel(LEVEL_SOURCE));
 });
 
 test.each([
@@ -50,13 +50,13 @@ test.each([
   ],
   ['too many nodes', LEVEL_SOURCE.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
 ])('a link with %s is rejected with the reason', async (_, source, reason) => {
-  await expect(parseLevelFragment(forgeAddress(source))).rejects.toThrow(new RegExp(reason));
+  await expect(parseLevelFragment(forgeFragment(source))).rejects.toThrow(new RegExp(reason));
 });
 
 test('a truncated or malformed link is rejected with the reason', async () => {
-  const address = await createLevelFragment(LEVEL_SOURCE);
-  for (const damagedAddress of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
-    await expect(parseLevelFragment(damagedAddress)).rejects.toThrow('is incomplete or too long');
+  const fragment = await createLevelFragment(LEVEL_SOURCE);
+  for (const damagedFragment of [fragment.slice(0, -20), 'level=', 'level=%00', `${fragment}!`])
+    await expect(parseLevelFragment(damagedFragment)).rejects.toThrow('is incomplete or too long');
 });
 
 test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {

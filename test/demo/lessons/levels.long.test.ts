@@ -1,6 +1,6 @@
 /**
- * Checks every level. The solution must solve the level, must contain no unnecessary action, and must fail against a correct
- * store. The typical wrong attempts must not solve the level.
+ * Checks every level. The solution must solve the level without any unnecessary action. If the level disables a Raft rule, the
+ * solution must fail once that rule is enabled. The typical wrong attempts must not solve the level.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
@@ -28,7 +28,7 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
     for await (const { hasPassed, text } of checkLevel(level, executor)) {
       findingCount += 1;
       if (!hasPassed) problems.push(`${level.name}: ${text}`);
-      // At this finding, the executor still holds the run of the solution, so the solution need not be played again.
+      // `checkLevel()` has just played the solution, so the executor still has its commands and need not play it again.
       if (level.broken !== undefined && text.startsWith('The solution solves'))
         ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
     }

@@ -40,9 +40,9 @@ test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
   expect(evidence?.length).toBe(level.goals.length);
 });
 
-test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
+test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
   'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  makeLongWhere(/figure-8|committed-one-short/),
+  makeLongWhere(/figure-8|committed-without-a-majority/),
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),
@@ -132,7 +132,7 @@ function findSections(text = ''): readonly string[] {
   return text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g) ?? [];
 }
 
-test('the handout lists every level with its number, its sections of the paper, a question and an answer', () => {
+test('the handout lists every level with its number, the sections of the Raft paper that it covers, a question and an answer', () => {
   const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
   const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
   const listedLevels = items.map((item) => {

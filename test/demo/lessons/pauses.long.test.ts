@@ -11,7 +11,7 @@ import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 
-const LEVELS_WITH_RULE_OFF = LEVELS.filter(({ broken }) => broken !== undefined);
+const LEVELS_WITH_DISABLED_RULE = LEVELS.filter(({ broken }) => broken !== undefined);
 
 let executor: Executor;
 
@@ -35,13 +35,13 @@ function isSolved(level: Level): boolean {
 
 /** Lets virtual time run until the level pauses or is solved, and returns the reason for the pause. */
 async function runUntilPause(level: Level): Promise<string | undefined> {
-  const findReason = watchForPause(level, executor, executor.time.commands());
+  const findPauseReason = watchForPause(level, executor, executor.time.commands());
   let reason: string | undefined;
-  await executor.time.runFor(20_000, () => (reason ??= findReason()) !== undefined || isSolved(level));
+  await executor.time.runFor(20_000, () => (reason ??= findPauseReason()) !== undefined || isSolved(level));
   return reason;
 }
 
-test.each(LEVELS_WITH_RULE_OFF)('$name can be solved by acting only at its automatic pauses', async (level) => {
+test.each(LEVELS_WITH_DISABLED_RULE)('$name can be solved by acting only at its automatic pauses', async (level) => {
   await startLesson(level, executor);
   for (const line of level.solution) {
     const action = parseAction(line);
@@ -55,14 +55,14 @@ test.each(LEVELS_WITH_RULE_OFF)('$name can be solved by acting only at its autom
     while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
   }
   expect(isSolved(level)).toBe(true);
-  // The actions of this run happen at different times than in the stored solution, but `findRuleEffect` must still find the step
-  // that the rule prevents.
+  // In this run, the actions happen at different times than in the stored solution. `findRuleEffect` must still find the event
+  // that the disabled rule would have prevented.
   const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
   expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
 });
 
-test('a level pauses when elections repeat forever', async () => {
-  const level = at(LEVELS_WITH_RULE_OFF, 0);
+test('a level pauses when elections keep failing because no candidate can reach a majority', async () => {
+  const level = at(LEVELS_WITH_DISABLED_RULE, 0);
   await startLesson(level, executor);
   await performAction('partition n1 | n2 | n3 | n4');
   expect(await runUntilPause(level)).toContain('cannot get votes from a majority');

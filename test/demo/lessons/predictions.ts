@@ -18,7 +18,10 @@ function findMatchIndex({ progress }: ServerState, { from }: Message): number | 
   return progress.find(({ id }) => id === from)?.matchIndex;
 }
 
-/** Each pattern matches the end of a predicted summary, and its function checks that the prediction came true. */
+/**
+ * Each pattern matches the end of a prediction's summary. The function next to it checks that the prediction came true, and
+ * receives the number at the end of the summary, if there is one.
+ */
 const PREDICTION_CHECKS: readonly (readonly [RegExp, (delivery: Delivery, trailingNumber: number) => boolean])[] = [
   [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
   [/refuse (its vote|the pre-vote)$|reject it$/, ({ reply }) => reply === 'rejected'],
@@ -61,7 +64,7 @@ function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: 
   const before = previous.servers.find(({ id }) => id === message?.to);
   const after = servers.find(({ id }) => id === message?.to);
   if (message === undefined || others.length > 0 || before === undefined || after === undefined) return undefined;
-  // A faulty disk delays the reply, and a timer may fire in the same turn.
+  // Skip the frame if a disk fault may have delayed the reply, or if the receiver's election timer may have fired too.
   const hasDiskFault = [...before.faults, ...after.faults].some((fault) => fault.endsWith('disk'));
   if (hasDiskFault || (before.electionTimer?.deadlineMs ?? Infinity) <= atMs) return undefined;
   const reply = sent.find(({ to, kind, rpc }) => to === message.from && kind !== 'request' && rpc !== 'other')?.kind;
@@ -69,8 +72,8 @@ function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: 
 }
 
 /**
- * Plays one run, checks its predictions, and returns the patterns that it checked. If all rules are on, the run must not violate
- * a safety property either.
+ * Runs random commands, checks the predictions for the delivered messages, and returns the patterns that matched a prediction. If
+ * no Raft rule is disabled, it also checks that no safety property is violated.
  */
 export function expectTruePredictions(
   seed: number,

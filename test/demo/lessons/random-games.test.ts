@@ -1,7 +1,8 @@
-/** Plays a few random games. random-games.long.test.ts plays many. */
+/** Plays a few games of random commands (see random-games.ts). random-games.long.test.ts plays many more. */
 import { expect, test } from 'vitest';
-import { expectNoViolation } from './random-games.ts';
+import { playAndCheckGames } from './random-games.ts';
 
-test('random commands and faults cause no violation in the correct store', async () => {
-  expect(await expectNoViolation(3)).toBeGreaterThan(30);
+test('random commands and faults violate no safety property when all Raft rules are enabled', async () => {
+  // The response count shows that the cluster made progress during the games.
+  expect(await playAndCheckGames(3)).toBeGreaterThan(30);
 });

@@ -1,5 +1,6 @@
 /**
- * Plays random commands in the last level, where no Raft rule is disabled. A safety violation there is a real bug in the store.
+ * Plays random games. A game is a sequence of random commands in the last level, where no Raft rule is disabled. A safety
+ * violation in a game is therefore a real bug in the store.
  */
 import { expect } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
@@ -11,17 +12,17 @@ import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
 
-const ACTION_COUNT = 12;
-const PAUSES_MS = [1, 20, 100, 400];
+const COMMANDS_PER_GAME = 12;
+const DELAYS_BETWEEN_COMMANDS_MS = [1, 20, 100, 400];
 /**
- * Nodes report only a short preview of each value. Values that begin with this long prefix all have the same preview, so they
- * test that the checks do not confuse them.
+ * Nodes report only a short preview of each value. Values that begin with this long prefix all have the same preview, which tests
+ * that the safety checks still tell such values apart.
  */
 const LONG_VALUE_PREFIX = `=${'long '.repeat(60)}`;
 const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
 
 interface GameResult {
-  readonly lines: readonly string[];
+  readonly commands: readonly string[];
   /** The violation that was reported, or undefined if there was none. */
   readonly violation: string | undefined;
   /** The number of client requests that got a response. */
@@ -33,36 +34,40 @@ async function playGame(seed: number, executor: Executor): Promise<GameResult> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
   await startLesson({ ...level, seed, timeoutOrder: [], prelude: ['run until leader'] }, executor);
-  const lines = ['load on'];
-  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.allowedCommands).syntax, random));
-  for (const line of lines) {
+  const commands = ['load on'];
+  for (let i = 0; i < COMMANDS_PER_GAME; i++)
+    commands.push(generateCommand(random.pick(level.allowedCommands).syntax, random));
+  for (const line of commands) {
     const action = parseAction(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
-    await executor.time.runFor(random.pick(PAUSES_MS), () => false);
+    await executor.time.runFor(random.pick(DELAYS_BETWEEN_COMMANDS_MS), () => false);
     const violation = FORBIDDEN_CONDITIONS.flatMap((condition) => executor.findEvidence([condition]) ?? []).join('; ');
-    if (violation !== '') return { lines, violation, responseCount: 0 };
+    if (violation !== '') return { commands, violation, responseCount: 0 };
   }
-  return { lines, violation: undefined, responseCount: executor.history.status.responseCount };
+  return { commands, violation: undefined, responseCount: executor.history.status.responseCount };
 }
 
-/** Generates a command from its example in the help, with random nodes and a random value. */
+/** Generates a command from the example in its help text, by substituting random nodes and a random value. */
 function generateCommand(syntax: string, random: Random): string {
-  const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
+  const nodeNames = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
   const value = random.pick(['1', '2', `${LONG_VALUE_PREFIX}1`, `${LONG_VALUE_PREFIX}2`]);
   return syntax
-    .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))
+    .replaceAll(/\bn(\d)/g, (_, id: string) => at(nodeNames, Number(id) - 1))
     .replace(/^set x 1/, () => `set x ${value}`);
 }
 
-/** Plays `gameCount` games, starting with seed 1. Returns the number of requests that got a response. */
-export async function expectNoViolation(gameCount: number): Promise<number> {
+/**
+ * Plays `gameCount` games with the seeds 1, 2, and so on, and checks that none violates a safety property. Returns the number of
+ * client requests that got a response.
+ */
+export async function playAndCheckGames(gameCount: number): Promise<number> {
   const executor = await startExecutor();
   let responseCount = 0;
   try {
     for (let seed = 1; seed <= gameCount; seed++) {
       const game = await playGame(seed, executor);
-      expect(game.violation, `seed ${seed}: ${game.lines.join('; ')}`).toBeUndefined();
+      expect(game.violation, `seed ${seed}: ${game.commands.join('; ')}`).toBeUndefined();
       responseCount += game.responseCount;
     }
   } finally {

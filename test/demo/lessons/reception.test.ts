@@ -8,26 +8,27 @@ import { expectTruePredictions } from './predictions.ts';
 
 const LAGGING_LOG_SCRIPT =
   'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
-const STALE_LOG_TEXT = 'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
+const OUTDATED_LOG_REASON =
+  'The candidate’s log is less up-to-date: the last terms are equal, and its last index is 1 versus 2';
 
 test.each([
-  [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', STALE_LOG_TEXT],
+  [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', OUTDATED_LOG_REASON],
   [
     { broken: 'any-log-wins' },
     LAGGING_LOG_SCRIPT,
     'On delivery, n3 will move to term 2 and grant its vote',
-    `${STALE_LOG_TEXT}, but this rule is off`,
+    `${OUTDATED_LOG_REASON}, but this rule is off`,
   ],
   [
     {},
     `${LAGGING_LOG_SCRIPT}; freeze n3`,
     'Once it is thawed, n3 will move to term 2 and refuse its vote',
-    STALE_LOG_TEXT,
+    OUTDATED_LOG_REASON,
   ],
   [{}, `${LAGGING_LOG_SCRIPT}; crash n3`, 'n3 will not receive it', 'n3 is down'],
   [{}, `${LAGGING_LOG_SCRIPT}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
-])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
-  const context = { ...rule, extensions: [] };
+])('explains a RequestVote: %j, %s', (ruleOptions, script, summary, text) => {
+  const context = { ...ruleOptions, extensions: [] };
   return withExecutor({ ...context, timeoutOrder: [1] }, async (executor) => {
     await runCommands(executor, script);
     const frame = defined(executor.time.trace().at(-1), 'frame');

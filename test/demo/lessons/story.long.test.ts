@@ -15,7 +15,7 @@ function parseIds(text = ''): readonly number[] {
   return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));
 }
 
-/** Checks the claims of each step against the frames of the trace, independently of the history that the story has computed. */
+/** Checks the text of each step against the frames of the trace. It does not use `story.history`, which is under test too. */
 function expectStoryMatchesTrace({ steps, deliveries }: DiagramContent, trace: Trace): void {
   for (const { frameIndex, text, ...step } of steps) {
     const serverId = step.server.id;
@@ -101,7 +101,7 @@ function expectValidLayout(story: DiagramContent, trace: Trace): void {
       );
     }
   }
-  // In every frame, the lanes show the links that are cut, and no others.
+  // In every frame, the diagram must show exactly the links that are cut.
   for (let frameIndex = story.startFrame; frameIndex < story.history.trace.length; frameIndex++) {
     const drawnCuts = serverIds.flatMap((id) => {
       const lastMark = laneEvents.findLast(
@@ -116,8 +116,8 @@ function expectValidLayout(story: DiagramContent, trace: Trace): void {
   }
 }
 
-/** The expected text of the first faulty step, for each rule that can be switched off. */
-const FAULTY_STEP_TEXTS: Readonly<Record<string, RegExp>> = {
+/** For each Raft rule that can be disabled, the expected text of the first step that violates the rule. */
+const RULE_VIOLATION_TEXTS: Readonly<Record<string, RegExp>> = {
   'half-is-a-majority': /only 2 of 4 servers/,
   'counts-votes-twice': /receives the same vote from n\d more than once/,
   'forgets-its-vote': /restarts\. Its `votedFor` is empty/,
@@ -160,7 +160,7 @@ describe('the solution of a level', () => {
         server: { id: violation?.servers[0] },
       });
       expect(story.steps.find(({ breaksRule }) => breaksRule)?.text).toMatch(
-        defined(FAULTY_STEP_TEXTS[level.broken], level.broken),
+        defined(RULE_VIOLATION_TEXTS[level.broken], level.broken),
       );
       expect(story.deliveries.length).toBeGreaterThan(0);
     },

@@ -7,7 +7,7 @@ import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
 
-test('every rule that can be broken has a description', () => {
+test('every Raft rule that can be disabled has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);
   expect(describeRule('commits-old-terms-by-counting')).toMatchObject({
     name: 'current-term commit',
@@ -15,7 +15,7 @@ test('every rule that can be broken has a description', () => {
   });
 });
 
-describe('a trace without a clock or messages', () => {
+describe('the story of a trace without timestamps or messages', () => {
   const X1: LogEntry = { index: 1, term: 1, command: 'x=1' };
   const X2: LogEntry = { index: 1, term: 2, command: 'x=2' };
   const Y3: LogEntry = { index: 2, term: 2, command: 'y=3' };
@@ -139,7 +139,7 @@ describe('a trace without a clock or messages', () => {
         "An acknowledged write was lost",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
         "n1 **acknowledges** the write \`x=1\` to its client.",
-        "n2 wins term 2. It answers a client’s \`get x\` with \`not found\`. **That misses the acknowledged write.**",
+        "n2 wins term 2. It answers a client’s \`get x\` with \`not found\`. **The read misses the acknowledged write.**",
       ]
     `);
   });
@@ -156,7 +156,7 @@ describe('a trace without a clock or messages', () => {
     expect(buildStoryLines(TWO_LEADERS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
   });
 
-  test('draws consecutive terms in which nothing happens as one band', () => {
+  test('merges consecutive terms in which nothing happens into one band of the diagram', () => {
     const trace = createTrace([
       ...TWO_LEADERS,
       ...Array.from({ length: 500 }, (_, i): ServerChange => [3, { currentTerm: i + 3 }]),

@@ -19,10 +19,10 @@ afterAll(async () => {
 });
 
 /**
- * The facts that must hold at the start of a page (for its text) and at its end (for its explanation), in the format of
- * {@link listFacts}.
+ * The facts that a page of the tour states, in the format of {@link listFacts}. The `start` facts must hold when the page opens
+ * and shows its text. The `end` facts must hold when it shows its explanation.
  */
-interface PageClaims {
+interface ExpectedPageFacts {
   readonly start: readonly string[];
   readonly correctAnswer?: string;
   readonly end?: readonly string[];
@@ -31,7 +31,7 @@ interface PageClaims {
 const repeatForAllServers = (fact: string): readonly string[] => [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
 const LOG_WITH_X = 'log no-op@1 x=1@1';
 
-const CLAIMS: Readonly<Record<string, PageClaims>> = {
+const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
   'Replicated state machines': {
     start: [...repeatForAllServers(`${LOG_WITH_X} y=2@1`), ...repeatForAllServers('applied 3')],
   },
@@ -99,7 +99,7 @@ const CLAIMS: Readonly<Record<string, PageClaims>> = {
   'The safety properties': { start: ['n1 leader 1'] },
 };
 
-/** Lists facts about the latest frame, and about the messages that arrived from the frame `fromIndex` on. */
+/** Lists facts about the latest frame, and about the messages that have arrived since the frame at `fromIndex`. */
 function listFacts(fromIndex: number): readonly string[] {
   const trace = executor.time.trace();
   const { servers, links } = at(trace, trace.length - 1);
@@ -126,16 +126,16 @@ function listFacts(fromIndex: number): readonly string[] {
   ];
 }
 
-function expectFacts(claims: readonly string[], fromIndex: number): void {
+function expectFacts(expectedFacts: readonly string[], fromIndex: number): void {
   const facts = listFacts(fromIndex);
   expect(
-    claims.filter((claim) => !facts.includes(claim)),
+    expectedFacts.filter((fact) => !facts.includes(fact)),
     facts.join(', '),
   ).toEqual([]);
 }
 
 test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
-  const { start, correctAnswer, end = [] } = defined(CLAIMS[page.title], page.title);
+  const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
   await startLesson(page, executor);
   const startIndex = executor.time.trace().length;
   expectFacts(start, startIndex);
@@ -151,12 +151,12 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
   expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
 });
 
-test('the tour defines the terms of the paper', () => {
+test('the tour introduces the vocabulary of the Raft paper in bold', () => {
   const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');
-  const terms = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
-  terms.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
-  terms.push('committed', 'applies', 'up-to-date', 'overwrites');
-  expect(terms.filter((term) => !new RegExp(`\\*\\*${term}s?\\*\\*`).test(texts))).toEqual([]);
+  const vocabulary = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
+  vocabulary.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
+  vocabulary.push('committed', 'applies', 'up-to-date', 'overwrites');
+  expect(vocabulary.filter((word) => !new RegExp(`\\*\\*${word}s?\\*\\*`).test(texts))).toEqual([]);
 });
 
 test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {

@@ -31,7 +31,7 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINA
 
 describe('a frame', () => {
   test.each([1, 5, 9])(
-    'of %i nodes fits every terminal, with faults, notices and pages',
+    'of %i nodes fits every terminal size, with faults and notices, on each page of the dashboard',
     makeLongWhere(/of [19] nodes/),
     async (nodeCount) => {
       const { type, draw } = await openSession(nodeCount, 'lsm');
@@ -75,7 +75,7 @@ describe('a frame', () => {
     expect(makePrintable('a\u001b🙂')).toBe('a␛⟨U+1F642⟩');
   });
 
-  test('names the required size if the terminal is too small', async () => {
+  test('shows the required size if the terminal is too small', async () => {
     const { draw } = await openSession(3);
     expect(await draw({ width: 79, height: 24 })).toContain('needs 80×24');
     expect(await draw({ width: 80, height: 23 })).toContain('needs 80×24');
@@ -125,13 +125,13 @@ describe('key presses', () => {
     [':crsh n1\r', 'did you mean "crash"'],
     [':crash n8\r', 'crash n8 failed'],
     ['2c3c:set x 1\r', 'press r to restart'],
-  ])('show a remedy if they fail: %j', async (keys, remedy) => {
+  ])('that fail show how to fix the problem: %j', async (keys, expectedAdvice) => {
     const { type, draw } = await openSession(3);
     await type(keys, 6000);
-    expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
+    expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toContain(expectedAdvice);
   });
 
-  test('can partition the cluster, with the selected node in the largest possible minority', async () => {
+  test('can partition the cluster so that the selected node is in the largest possible minority', async () => {
     const { cluster, type } = await openSession(5);
     await type('3p');
     expect(summarizeNodes(cluster.view()).map(({ faults }) => faults.join())).toEqual([
@@ -174,12 +174,12 @@ describe('key presses', () => {
     expect(await draw(SMALL_TERMINAL)).toContain('HEALTHY');
   });
 
-  test('accept help and quit at the command prompt too', () => {
+  test('at the command prompt can also open the help and quit', () => {
     for (const text of ['q', 'quit', ' quit ']) expect(submitCommand(text)).toMatchObject({ shouldQuit: true });
     for (const text of ['?', 'help']) expect(submitCommand(text)).toEqual({ input: undefined, page: 'help' });
   });
 
-  test('rewind the count of acknowledged writes together with the cluster', async () => {
+  test('that rewind the cluster also rewind the count of acknowledged writes', async () => {
     const { cluster, session, type, draw } = await openSession(3);
     await type(':set a 1\r');
     await type(':set b 2\r');
@@ -193,7 +193,7 @@ describe('key presses', () => {
     expect(await draw(SMALL_TERMINAL)).toMatch(/ [01] acked/);
   });
 
-  test('rewind a simulated cluster, and share its run', async () => {
+  test('can rewind a simulated cluster, and print a command that replays its run', async () => {
     const { cluster, session, type, draw } = await openSession(3);
     await type('c');
     await type(',', 0);
@@ -207,7 +207,7 @@ describe('key presses', () => {
   });
 });
 
-describe('the keyspace', () => {
+describe('the keyspace panel', () => {
   test('scrolls and filters thousands of keys, and keeps the last written key visible', LONG, async () => {
     const { cluster, session, type, draw } = await openSession(1);
     const client = cluster.client();
@@ -227,15 +227,18 @@ describe('the keyspace', () => {
     await waitForFrame(/› mine[^\n]*\n│ key2340/);
   });
 
-  test.each([9, 10, 12, 16])('keeps the headings of %i replicas apart at 80 columns', async (nodeCount) => {
-    const { session, draw } = await openSession(1);
-    await draw(SMALL_TERMINAL);
-    const nodes = Array.from({ length: nodeCount }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
-    const size = { width: 80, height: 40 };
-    const frame = drawScreen({ ...session.getState(), nodes }, size);
-    expect(frame).toMatch(new RegExp(`key +value +${nodes.map(({ id }) => `n?${id}`).join(' +')} │`));
-    expectWellFormed(frame, size);
-  });
+  test.each([9, 10, 12, 16])(
+    'keeps the column headings of %i replicas apart in a terminal that is 80 characters wide',
+    async (nodeCount) => {
+      const { session, draw } = await openSession(1);
+      await draw(SMALL_TERMINAL);
+      const nodes = Array.from({ length: nodeCount }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
+      const size = { width: 80, height: 40 };
+      const frame = drawScreen({ ...session.getState(), nodes }, size);
+      expect(frame).toMatch(new RegExp(`key +value +${nodes.map(({ id }) => `n?${id}`).join(' +')} │`));
+      expectWellFormed(frame, size);
+    },
+  );
 
   test('shows the value of a replica that differs', async () => {
     const { type, draw } = await openSession(3);
@@ -246,7 +249,7 @@ describe('the keyspace', () => {
   });
 });
 
-const createNode = (commitIndex: number, lastIndex: number, termStart = 2): NodeSummary => ({
+const createNode = (commitIndex: number, lastIndex: number, secondTermStartIndex = 2): NodeSummary => ({
   id: 1,
   role: 'follower',
   state: 'running',
@@ -260,7 +263,7 @@ const createNode = (commitIndex: number, lastIndex: number, termStart = 2): Node
   lastIndex,
   terms: [
     { index: 1, term: 1 },
-    { index: termStart, term: 2 },
+    { index: secondTermStartIndex, term: 2 },
   ],
   progress: undefined,
 });
@@ -303,7 +306,7 @@ describe('the log panel', () => {
   });
 });
 
-test('the history is shown as partly checked if the executor missed the start of the run, as in a replay', async () => {
+test('the linearizability verdict is "unchecked" if the executor missed the start of the run, as it does in a replay', async () => {
   const { cluster, session, type } = await openSession(3);
   await type(':set a 1\r');
   const lateExecutor = new Executor(cluster);
@@ -312,7 +315,7 @@ test('the history is shown as partly checked if the executor missed the start of
   expect([session.getState().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
 });
 
-test('a session keeps the same snapshot object while nothing changes', async () => {
+test('a dashboard session returns the same UI snapshot object while nothing changes', async () => {
   const { session, draw } = await openSession(3);
   await draw(LARGE_TERMINAL);
   const snapshot = session.getState();

@@ -7,7 +7,7 @@ import { collectEvents, startCluster, until } from '../../cluster/support.ts';
 
 /**
  * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The line for a
- * user action only quotes `text`, so it is empty.
+ * user action consists only of `text`, so it becomes empty.
  */
 function formatLines(events: readonly ClusterEvent[]): string {
   return events
@@ -50,7 +50,7 @@ test('describes a partition, an election and the repair of a log', async () => {
   expect(JSON.parse(JSON.stringify(details))).toEqual(details);
 });
 
-test('names the new thread of a restarted node, as the view does', async () => {
+test('reports the new thread id of a restarted node, which matches the id in the cluster view', async () => {
   const cluster = await startCluster();
   const events = collectEvents(cluster);
   const threadIds = (): readonly (number | undefined)[] => cluster.view().nodes.map(({ threadId }) => threadId);

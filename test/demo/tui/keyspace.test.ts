@@ -10,8 +10,9 @@ import { makeLongWhere } from '../../support/long.ts';
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
 /**
- * Formats each row like `x=2 = = 1`. The newest value is followed by one sign for each of three replicas, which is `=` if it
- * agrees, `?` if it cannot be read, and otherwise its own value.
+ * Formats each row like `x=2 = = 1`: the key and its newest value, followed by one item for each of the three replicas. The item
+ * is `=` if the replica has the same value, `?` if the replica cannot be read, and otherwise the replica's value. `-` stands for
+ * a missing key.
  */
 function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[] {
   return rows.map(({ key, value, differences }) => {
@@ -26,10 +27,10 @@ function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[
 async function readView(
   cluster: InteractiveCluster,
   window: Partial<KeyspaceWindow> = {},
-  keyspace = new KeyspaceWindowReader(cluster),
+  reader = new KeyspaceWindowReader(cluster),
 ): Promise<KeyspaceView> {
-  await keyspace.update({ ...FIRST_WINDOW, ...window });
-  return keyspace.current;
+  await reader.update({ ...FIRST_WINDOW, ...window });
+  return reader.current;
 }
 
 async function readRows(cluster: InteractiveCluster): Promise<readonly string[]> {
@@ -45,7 +46,8 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   const runUntilDone = async (request: Promise<unknown>): Promise<void> => {
     const progress = { isDone: false };
     const completion = request.finally(() => (progress.isDone = true));
-    // The client sends in a microtask. If time ran first, real time would decide at which virtual moment the request is sent.
+    // The client sends the request in a microtask, so wait for that before advancing virtual time. Otherwise the virtual send
+    // time would depend on real time.
     await yieldToEventLoop();
     while (!progress.isDone) await cluster.time.runFor(1, () => false);
     await completion;
@@ -55,7 +57,7 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   return { cluster, client, runUntilDone, waitForReplication };
 }
 
-describe('a simulated cluster', () => {
+describe('the keyspace of a simulated cluster', () => {
   test('shows the differing values of stale replicas, also after a rewind', async () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
     await runUntilDone(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
@@ -91,18 +93,21 @@ describe('a simulated cluster', () => {
     expect([...observedStates].toSorted()).toEqual(['lagging', 'same']);
   });
 
-  test.each(['memory', 'lsm'] as const)('behaves the same whether or not its keyspace is read (%s)', async (engine) => {
-    const runAndHash = async (shouldRead: boolean): Promise<string> => {
-      const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster(engine);
-      for (const key of ['a', 'b', 'c']) {
-        await runUntilDone(client.set(key, key));
-        if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
-      }
-      await waitForReplication();
-      return cluster.hash;
-    };
-    expect(await runAndHash(true)).toBe(await runAndHash(false));
-  });
+  test.each(['memory', 'lsm'] as const)(
+    'can be read without changing the behavior of the cluster (%s)',
+    async (engine) => {
+      const runAndHash = async (shouldRead: boolean): Promise<string> => {
+        const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster(engine);
+        for (const key of ['a', 'b', 'c']) {
+          await runUntilDone(client.set(key, key));
+          if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
+        }
+        await waitForReplication();
+        return cluster.hash;
+      };
+      expect(await runAndHash(true)).toBe(await runAndHash(false));
+    },
+  );
 
   test('marks the key list as truncated when there are too many keys', async () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
@@ -122,18 +127,18 @@ describe('a simulated cluster', () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
     await runUntilDone(client.set('x', '1'));
     await waitForReplication();
-    const keyspace = new KeyspaceWindowReader(cluster);
-    const firstView = await readView(cluster, {}, keyspace);
+    const reader = new KeyspaceWindowReader(cluster);
+    const firstView = await readView(cluster, {}, reader);
     const readSpy = vi.spyOn(cluster, 'readKeyspace');
     await waitForReplication();
-    expect(await readView(cluster, {}, keyspace)).toBe(firstView);
+    expect(await readView(cluster, {}, reader)).toBe(firstView);
     expect(readSpy).not.toHaveBeenCalled();
     for (const node of cluster.nodes) await node.crash();
-    expect(formatRows(await readView(cluster, {}, keyspace))).toEqual(['x=1 = = =']);
+    expect(formatRows(await readView(cluster, {}, reader))).toEqual(['x=1 = = =']);
   });
 });
 
-describe('a real cluster', () => {
+describe('the keyspace of a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins a row among thousands of keys (%s)',
     makeLongWhere(/lsm/),
@@ -143,8 +148,8 @@ describe('a real cluster', () => {
       const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
       await Promise.all([...keys.map((key) => client.set(key, 'v')), client.set('größe', 'x'.repeat(1_000_000))]);
       await until('the view has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 2501));
-      const keyspace = new KeyspaceWindowReader(cluster);
-      const readWindow = (window: Partial<KeyspaceWindow>) => readView(cluster, { count: 2, ...window }, keyspace);
+      const reader = new KeyspaceWindowReader(cluster);
+      const readWindow = (window: Partial<KeyspaceWindow>) => readView(cluster, { count: 2, ...window }, reader);
       const topView = await readWindow({ pinnedKey: 'k2000' });
       expect(topView).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
       expect(formatRows(topView)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);

@@ -60,7 +60,7 @@ describe('runPlain()', () => {
     });
   });
 
-  it('drops and counts events while the reader is behind', () => {
+  it('drops and counts events while the output stream is full', () => {
     const cluster = new FakeCluster(3);
     const out = new FakeOutput();
     startPrintingEvents(cluster, { json: false, out });
@@ -79,7 +79,7 @@ describe('formatPlainLine() and formatJsonLine()', () => {
   it.each([
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
-  ])('name the user as the subject only if the user caused the event: %s', (kind, line) => {
+  ])('show "user" as the source of an event only if the user caused it: %s', (kind, line) => {
     expect(formatPlainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } })).toBe(
       line,
     );

@@ -53,7 +53,7 @@ test('explains why a command cannot be executed', async () => {
   await enterLine('get a\n'.repeat(21), /20 commands are still waiting/);
 });
 
-test('reads each page of the tour once, and asks for commands', async () => {
+test('announces each page of the tour only once, and tells the user which commands to type', async () => {
   const { enterLine } = await startScreenReader();
   await enterLine('run 1s', /run 1s: done/);
   await enterLine('tour', /^Tour 1\/.*Press Enter to continue\.$/m);
@@ -67,7 +67,7 @@ test('reads each page of the tour once, and asks for commands', async () => {
 test.each([
   ['quit', (input: PassThrough): unknown => input.write('quit\n')],
   ['the end of the input', (input: PassThrough): unknown => input.end()],
-  ['a failed input', (input: PassThrough): unknown => input.emit('error', new Error('EIO'))],
+  ['an error on the input stream', (input: PassThrough): unknown => input.emit('error', new Error('EIO'))],
   ['an overlong line', (input: PassThrough): unknown => input.write('x'.repeat(10_000))],
 ])('exits on %s', async (_name, action) => {
   const { input, completion } = await startScreenReader();

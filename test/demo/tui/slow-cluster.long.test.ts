@@ -1,6 +1,6 @@
 /**
- * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a view, and all commands must
- * still succeed.
+ * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a cluster view, and all
+ * commands must still succeed.
  */
 import { test } from 'vitest';
 import { startSlowCluster } from '../../../src/demo/tui/slow-cluster.ts';
@@ -8,7 +8,7 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 
 test.concurrent.for(['channel', 'tcp'] as const)(
-  'shows each phase of an election after a reset, a new member and a crash, over %s',
+  'shows each phase of an election after a cluster reset, a membership change and a leader crash, over %s',
   { timeout: 180_000 },
   async (transport, { expect, onTestFinished }) => {
     const cluster = await startSlowCluster({ nodes: 3, transport });

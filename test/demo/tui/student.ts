@@ -27,7 +27,7 @@ export class Student {
   }
 
   /** The index of the current step, or Infinity after the tour has ended. */
-  get step(): number {
+  get stepIndex(): number {
     return Number(/\d/.exec(this.tour.observe()?.title ?? '')?.[0] ?? Infinity) - 1;
   }
 
@@ -54,21 +54,22 @@ export class Student {
     }
   }
 
-  /** Does what the page says. */
+  /** Follows the instruction on the current page. If the page is an explanation, records it and turns the page. */
   async followPage(): Promise<void> {
-    const { step, page } = this;
+    const { stepIndex, page } = this;
     const { nextAction, text, command } = page;
     expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
+    // `skip` means that the step has not reached its explanation yet: it is waiting for a command or for the cluster.
     if (nextAction === 'skip')
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
-    this.explanations[step] = `${this.explanations[step] ?? ''}${text}\n`;
+    this.explanations[stepIndex] = `${this.explanations[stepIndex] ?? ''}${text}\n`;
     this.tour.turnPage();
   }
 
   /** Follows the instructions until the tour has ended, or has reached the step with this index. */
-  async followTour(untilStep = Infinity): Promise<void> {
-    for (let iteration = 0; this.step < untilStep; iteration++) {
+  async followTour(untilStepIndex = Infinity): Promise<void> {
+    for (let iteration = 0; this.stepIndex < untilStepIndex; iteration++) {
       if (iteration === ITERATIONS_MAX)
         throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typedCommands.join(', ')}`);
       await this.followPage();
@@ -76,7 +77,7 @@ export class Student {
   }
 }
 
-/** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
+/** Starts a cluster, types the commands, and then opens the tour. The cluster is stopped when the test ends. */
 export async function startStudent(nodeCount: number, seed: number, ...commands: readonly string[]): Promise<Student> {
   const cluster = await VirtualCluster.start({ nodes: nodeCount, seed });
   const student = new Student(new Executor(cluster));

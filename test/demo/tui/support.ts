@@ -1,4 +1,4 @@
-/** Drives a session of the dashboard on a simulated cluster, and draws its snapshots as text. */
+/** Drives a dashboard session on a simulated cluster, and renders the session's UI snapshots as text. */
 import { stripVTControlCharacters } from 'node:util';
 import { renderToString } from 'ink';
 import { createElement } from 'react';
@@ -27,14 +27,15 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
     await session.close();
     await cluster.stop();
   });
-  /** Sends text as one chunk, and then lets `ms` of virtual time pass. */
+  /** Types `text` as one chunk of input, and then lets `ms` of virtual time pass. */
   const type = async (text: string, ms = 1500): Promise<void> => {
     session.handleKeys(splitKeys(text, {}));
     if (ms > 0) await cluster.time.runFor(ms, () => false);
   };
   /** Returns the screen as the dashboard shows it after it has read the keyspace. */
   const draw = async (terminal: Size): Promise<string> => {
-    // The number of key rows depends on the snapshot, and changing it triggers a new read, so repeat until the screen is stable.
+    // The number of key rows depends on the UI snapshot, and changing that number triggers a new read of the keyspace. Three
+    // rounds are enough for the screen to become stable.
     for (let round = 0; round < 3; round++) {
       session.setKeyspaceRowCount(countKeyspaceRows({ dashboard: session.getState(), terminal }));
       await new Promise((resolve) => setImmediate(resolve));

@@ -1,5 +1,5 @@
 /**
- * Runs the built demo in a real terminal. However the demo ends, it must restore the terminal and leave no data or process
+ * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data or process
  * behind.
  */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ let pty: Pty;
 let folder = '';
 
 /** This script is preloaded into the demo. It writes the process id and the exit code to files, and throws on SIGUSR2. */
-const PROBE_SCRIPT = `
+const PRELOAD_SCRIPT = `
   const { writeFileSync } = require('node:fs');
   if (require('node:worker_threads').isMainThread) {
     writeFileSync(__dirname + '/pid', String(process.pid));
@@ -27,7 +27,7 @@ const PROBE_SCRIPT = `
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-terminal-'));
   mkdirSync(join(folder, 'data'));
-  writeFileSync(join(folder, 'probe.cjs'), PROBE_SCRIPT);
+  writeFileSync(join(folder, 'probe.cjs'), PRELOAD_SCRIPT);
   pty = openPty();
   pty.sendKeys(`cd ${folder}; export TMPDIR=$PWD/data; clear; echo before`, 'Enter');
   await waitForScreen(/^before\s+ready\$/);
@@ -63,7 +63,7 @@ async function expectCleanExit(code: number): Promise<void> {
   await expect.poll(() => readdirSync(join(folder, 'data')), POLL_OPTIONS).toEqual([]);
 }
 
-/** Checks that the screen, the cursor and the echo of the shell are restored. */
+/** Checks that the shell's screen, the cursor and the echo of typed characters are restored. */
 async function expectTerminalRestored(): Promise<void> {
   await waitForScreen(/^before[^]*ready\$\s*$/);
   pty.sendKeys('stty -a', 'Enter');
@@ -77,7 +77,7 @@ test.each([
   ['q', ''],
   ['C-c', ''],
   ['q', '--simulated'],
-])('the key %s restores the terminal %s', async (key, options) => {
+])('quitting with the key %s restores the terminal (options: %j)', async (key, options) => {
   // By default, Ink draws nothing when `CI` is set. The dashboard must appear nevertheless.
   await startDashboard(options, 'CI=true DEV=true');
   pty.sendKeys(key);
@@ -125,11 +125,11 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
 
 // Under `setsid`, the demo receives no SIGHUP, so it has to notice by itself that the terminal is gone.
 test.each([
-  ['the dashboard, with SIGHUP', '', '', /★ LEADER/],
-  ['the dashboard', 'setsid -w', '', /★ LEADER/],
-  ['a simulated cluster', 'setsid -w', '--simulated', /★ LEADER/],
-  ['plain lines', 'setsid -w', '--plain', /leader in term/],
-  ['the screen reader', 'setsid -w', '--screen-reader', /wins term/],
+  ['dashboard, with SIGHUP', '', '', /★ LEADER/],
+  ['dashboard, without SIGHUP', 'setsid -w', '', /★ LEADER/],
+  ['simulated cluster, without SIGHUP', 'setsid -w', '--simulated', /★ LEADER/],
+  ['plain output, without SIGHUP', 'setsid -w', '--plain', /leader in term/],
+  ['screen reader mode, without SIGHUP', 'setsid -w', '--screen-reader', /wins term/],
 ])('the demo ends when its terminal is closed: %s', async (_name, prefix, options, readyPattern) => {
   await typeDemoCommand(options, prefix);
   await waitForScreen(readyPattern);

@@ -1,5 +1,5 @@
 /**
- * The tour must reach its end even on a damaged cluster, after skipped steps, and when the user types other commands in between.
+ * Tests that the tour can be finished on a cluster with faults, after skipped steps, and when the user types unrelated commands.
  */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
@@ -18,7 +18,7 @@ test.each([
 
 test.each([1, 2, 4, 6])('continues after %i steps were skipped', async (skipCount) => {
   const student = await startStudent(3, skipCount);
-  while (student.step < skipCount) student.tour.turnPage();
+  while (student.stepIndex < skipCount) student.tour.turnPage();
   await student.followTour();
   expect(student.explanations.filter(Boolean)).toHaveLength(8 - skipCount);
 });
@@ -30,7 +30,7 @@ test.each(Array.from({ length: 10 }, (_, seed) => seed))(
     const nodeCount = 3 + (seed % 3);
     const student = await startStudent(nodeCount, seed, 'load 2');
     const verbs = ['crash', 'restart', 'freeze', 'isolate', 'transfer'];
-    for (let iteration = 0; iteration < 120 && student.step < Infinity; iteration++) {
+    for (let iteration = 0; iteration < 120 && student.stepIndex < Infinity; iteration++) {
       if (random.chance(0.8)) await student.followPage();
       else await student.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodeCount)}`);
     }

@@ -1,4 +1,4 @@
-/** Tests that the steps of the tour explain what happened in a simulated cluster, and nothing else. */
+/** Tests that the steps of the tour explain what happened in a simulated cluster, and claim nothing that did not happen. */
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { makeLongWhere } from '../../support/long.ts';
@@ -31,7 +31,7 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
     await student.followTour();
     expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
     expect(student.explanations[6]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
-    expect(student.explanations[7]).toContain(`n${student.leader} led it in term ${cluster.view().term}`);
+    expect(student.explanations[7]).toContain(`n${student.leader} became leader in term ${cluster.view().term}`);
   },
 );
 
@@ -44,7 +44,7 @@ test('does not mention uncommitted or overwritten entries when no load is runnin
   expect(student.explanations[5]).toContain('no such entry this time');
 });
 
-test('does not mistake a write to another key or the crash of a follower for the action that it asked for', async () => {
+test('does not mistake a write to another key, or the crash of a follower, for the requested action', async () => {
   const student = await startStudent(5, 1);
   await student.followTour(1);
   await student.type('set y 1');
@@ -57,7 +57,7 @@ test('does not mistake a write to another key or the crash of a follower for the
   expect(student.page.command).toBe(`restart n${follower}`);
 });
 
-test('does not say that check-quorum deposed an isolated leader if that leader was restarted', async () => {
+test('does not say that check-quorum made an isolated leader step down if that leader was restarted instead', async () => {
   const student = await startStudent(5, 1);
   await student.followTour(4);
   const { leader } = student;
@@ -92,7 +92,7 @@ test('suggests the `run` command while time is paused', async () => {
   expect(student.page.command).toBe('run');
 });
 
-test('skipping the crash step also skips the restart step, and undo returns to the partition step', async () => {
+test('skipping the crash step also skips the restart step, and undoing the partition returns to the partition step', async () => {
   const student = await startStudent(3, 1);
   await student.followTour(2);
   student.tour.turnPage();
@@ -102,7 +102,7 @@ test('skipping the crash step also skips the restart step, and undo returns to t
   expect(student.page.title).toContain('Partition');
 });
 
-test.each([1, 2])('asks the user to add nodes to a cluster of %i', async (nodes) => {
+test.each([1, 2])('asks the user to add nodes to a cluster of size %i', async (nodes) => {
   const student = await startStudent(nodes, 1);
   expect(student.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
   await student.followTour();
@@ -122,6 +122,6 @@ test('waits for a third voter while an added node starts', async () => {
   const spy = vi
     .spyOn(student.executor.cluster, 'view')
     .mockReturnValue({ ...view, nodes: [...view.nodes, startingNode] });
-  expect(student.page.text).toContain('Waiting for a change of members');
+  expect(student.page.text).toContain('Waiting for a membership change');
   spy.mockRestore();
 });

@@ -7,9 +7,9 @@ import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
-const STEP_INDEX = TOUR.findIndex(({ question }) => question !== undefined);
-const STEP_NAME = `tour-${STEP_INDEX + 1}`;
-const QUESTION = defined(at(TOUR, STEP_INDEX).question, 'question');
+const TOUR_PAGE_INDEX = TOUR.findIndex(({ question }) => question !== undefined);
+const TOUR_PAGE_NAME = `tour-${TOUR_PAGE_INDEX + 1}`;
+const QUESTION = defined(at(TOUR, TOUR_PAGE_INDEX).question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 
 async function clickChoice(student: Page, index: number): Promise<void> {
@@ -47,17 +47,17 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   afterAll(() => browser.close());
 
-  test('the teacher sees the first vote of each student, and then reveals the answer', async () => {
+  test('the teacher sees only the first answer of each student, and can reveal the correct answer', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
     await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
     await teacher.reload();
-    await teacher.getByLabel('Question').selectOption(STEP_NAME);
+    await teacher.getByLabel('Question').selectOption(TOUR_PAGE_NAME);
     const votesRegion = teacher.getByRole('region', { name: 'Votes' });
     const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
     const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
 
-    const [ann, ben] = [await openPage(STEP_NAME), await openPage(STEP_NAME)];
+    const [ann, ben] = [await openPage(TOUR_PAGE_NAME), await openPage(TOUR_PAGE_NAME)];
     await clickChoice(ann, 0);
     await clickChoice(ben, 1);
     await expect.poll(readVotes).toEqual(expectedVotes);
@@ -77,7 +77,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
   });
 
-  test('the teacher sees who is at a level, and who has solved it', async () => {
+  test('the teacher sees how many students are playing a level, and how many have solved it', async () => {
     const { name, title } = at(LEVELS, 0);
     const teacher = await openPage(`teacher=${server.teacherToken}`);
     const row = teacher.getByRole('region', { name: 'Levels' }).getByRole('listitem').filter({ hasText: title });
@@ -98,7 +98,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   });
 
   test('the page makes no network request when it is opened as a local file', async () => {
-    const student = await openPage(STEP_NAME, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    const student = await openPage(TOUR_PAGE_NAME, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
     await clickChoice(student, 0);
     await student.getByRole('button', { pressed: true }).first().waitFor();
     expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);

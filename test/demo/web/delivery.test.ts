@@ -7,7 +7,7 @@ import { Chromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
-describe('from a web server', NEEDS_CHROMIUM, () => {
+describe('the page, when it is loaded from a web server', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
   let charsetSuffix = '';
   const server = createServer(({ url = '' }, response) => {
@@ -27,7 +27,7 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
 
   // Apache's AddDefaultCharset declares a charset for every page.
   test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
-    'the page works with the content type text/html%s',
+    'works with the content type text/html%s',
     async (suffix) => {
       charsetSuffix = suffix;
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the server listens on a TCP port

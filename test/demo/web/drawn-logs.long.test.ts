@@ -15,13 +15,13 @@ function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'commit
     index: entry.index,
     term: entry.term,
     command: describeEntry(entry).command,
-    isFilled: entry.index <= commitMarkerIndex,
+    isCommitted: entry.index <= commitMarkerIndex,
   }));
   return { entries, commitMarkerIndex };
 }
 
 test.each(LEVELS.map((level) => [level.name, level] as const))(
-  'the page draws the real logs in %s',
+  'the logs on the page match the logs of the nodes in the level %s',
   async (_, level) => {
     const hostCallSpy = vi.spyOn(InProcessHost.prototype, 'call');
     const executor = await startExecutor();
@@ -47,7 +47,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
           folded: drawLogs(trace, trace.length - 1),
         };
       for (const { id } of servers) {
-        // A crashed node is compared with what a restart would find on its disk.
+        // For a crashed node, the expected log is the one that a restart would recover from its disk.
         const { node } = host.node(id);
         const realLog = readRealLog(node ?? host.node(id).recoverCopy());
         const [full, folded] = [drawnLogs.full.get(id), drawnLogs.folded.get(id)];
@@ -57,7 +57,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
         const label = `n${id} at ${atMs} ms`;
         expect(full?.entries ?? [], label).toEqual(
           node === undefined
-            ? realLog.entries.map((entry) => ({ ...entry, isFilled: expect.any(Boolean) }))
+            ? realLog.entries.map((entry) => ({ ...entry, isCommitted: expect.any(Boolean) }))
             : realLog.entries,
         );
         if (node !== undefined)
@@ -72,7 +72,7 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
         expect(folded?.entries.at(-1), label).toEqual(full?.entries.at(-1));
       }
     };
-    // The virtual clock calls `isDone` after every step, which makes it a hook for the comparison.
+    // The virtual clock calls `isDone` after every step, so wrapping `isDone` compares the logs after every step.
     const runFor = executor.time.runFor.bind(executor.time);
     vi.spyOn(executor.time, 'runFor').mockImplementation((ms, isDone) =>
       runFor(ms, () => {

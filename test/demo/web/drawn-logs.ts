@@ -5,16 +5,13 @@ import { Logs } from '../../../src/demo/web/logs.tsx';
 import type { LogEntry, Trace } from '../../../src/sim/time-travel/trace.ts';
 
 export interface DrawnLog {
-  /**
-   * The index of an entry comes from the heading above its cell, and its term and command from the text in the cell. `isFilled`
-   * is true if the cell is drawn as committed.
-   */
-  readonly entries: readonly (LogEntry & { readonly isFilled: boolean })[];
+  /** The index of an entry comes from the heading above its cell. Its term and command come from the text in the cell. */
+  readonly entries: readonly (LogEntry & { readonly isCommitted: boolean })[];
   readonly struckOutEntries: readonly LogEntry[];
   /** The ranges of indexes that a `⋯` stands for. */
   readonly foldedRanges: readonly (readonly [number, number])[];
   /** The last index that the snapshot covers, or 0 if there is no snapshot. */
-  readonly snapshotEnd: number;
+  readonly snapshotLastIndex: number;
   /** The index after which the commitIndex marker is drawn, or 0 if there is no marker. */
   readonly commitMarkerIndex: number;
 }
@@ -46,7 +43,7 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
     entries: readEntries(/class="cell (?:un)?committed[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
       ({ html, ...entry }) => ({
         ...entry,
-        isFilled: html.includes('cell committed'),
+        isCommitted: html.includes('cell committed'),
       }),
     ),
     struckOutEntries: readEntries(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ index, term, command }) => ({
@@ -57,7 +54,7 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
     foldedRanges: cells
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),
-    snapshotEnd: cells.find(({ html }) => html.includes('data-snapshot'))?.index ?? 0,
+    snapshotLastIndex: cells.find(({ html }) => html.includes('data-snapshot'))?.index ?? 0,
     commitMarkerIndex: cells.find(({ html }) => /^<td[^>]*class="commit"/.test(html))?.index ?? 0,
   };
 }

@@ -15,7 +15,7 @@ import { at } from '../../../src/lib/assert.ts';
 const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
-const { name: STEP_NAME, keys } = at(QUESTIONS, 0);
+const { name: TOUR_PAGE_NAME, keys } = at(QUESTIONS, 0);
 const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
 const LEVEL_NAME = at(LEVELS, 0).name;
 const [ANN, BEN] = ['a'.repeat(32), 'b'.repeat(32)];
@@ -62,19 +62,19 @@ test('serves the page with the attribute that enables classroom reports', async 
 test('counts only the first answer of each student, and remembers the solved levels', async () => {
   await getStatus(
     'PUT',
-    `report?learner=${ANN}&place=${STEP_NAME}&answer=${STEP_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
+    `report?learner=${ANN}&place=${TOUR_PAGE_NAME}&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
   );
   await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL_NAME}&answer=${STEP_NAME}:${SECOND_CHOICE}`);
+  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${SECOND_CHOICE}`);
   await getStatus(
     'PUT',
-    `report?learner=${BEN}&place=free&answer=${STEP_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
+    `report?learner=${BEN}&place=free&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
   );
   expect(await readSummary()).toEqual({
     learnerCount: 2,
     places: { [LEVEL_NAME]: 1, free: 1 },
     solved: { [LEVEL_NAME]: 2 },
-    votes: { [STEP_NAME]: { [FIRST_CHOICE]: 2 } },
+    votes: { [TOUR_PAGE_NAME]: { [FIRST_CHOICE]: 2 } },
   });
 });
 
@@ -100,13 +100,13 @@ test('rejects hostile requests, which change nothing', async () => {
     [400, 'PUT', `report?learner=${ANN}&place=__proto__`],
     [400, 'PUT', `report?learner=${ANN}&place=%ff%00<b>`],
     [400, 'PUT', `${validPath}&solved=constructor`],
-    [400, 'PUT', `${validPath}&answer=${STEP_NAME}:nonsense`],
-    [400, 'PUT', `${validPath}&answer=${STEP_NAME}`],
+    [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}:nonsense`],
+    [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}`],
     [431, 'PUT', `${validPath}&x=${'x'.repeat(9000)}`],
     [413, 'PUT', validPath, { 'transfer-encoding': 'chunked' }],
     [413, 'PUT', validPath, { 'content-length': '1000000000' }],
     [403, 'PUT', validPath, { host: 'rebound.example' }],
-    // A page of another origin can send requests with these methods without the server's permission (CORS).
+    // A page from another origin can send these methods without a CORS preflight, so they must not record a report.
     [404, 'GET', validPath],
     [404, 'POST', validPath],
     [404, 'OPTIONS', validPath],
@@ -131,15 +131,15 @@ test('accepts the host names of this machine and the configured name, and no oth
 
 test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
   const classroom = new Classroom();
-  const honestReport = { currentLesson: STEP_NAME, solvedLessons: [], answers: new Map() };
+  const honestReport = { currentLesson: TOUR_PAGE_NAME, solvedLessons: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honestReport);
   for (let i = 0; i < STUDENTS_MAX + 50; i++)
     classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
   classroom.record(BEN, '10.0.0.2', honestReport);
-  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [STEP_NAME]: 2 } });
+  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [TOUR_PAGE_NAME]: 2 } });
 });
 
-/** Replaces the server by one whose limits a test can reach. */
+/** Restarts the server with limits that are low enough for a test to reach. */
 async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Promise<void> {
   await server.close();
   server = await PageServer.start({ host: '127.0.0.1', port: 0 }, limits);

@@ -19,7 +19,7 @@ const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core
 const FIRST_LEVEL = at(LEVELS, 0);
 const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
 
-const TEACHERS_LEVEL = `# Away with n1
+const CUSTOM_LEVEL = `# Away with n1
 # cluster: 3 nodes, n1 n2 first
 # tools: crash
 # text: Stop the leader.
@@ -30,7 +30,7 @@ run until leader n1
 # you
 crash n1`;
 
-/** This script counts the timers and animation frames that could wake the page, and lets a test move the page's clock. */
+/** This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock. */
 const PROBE_SCRIPT = `{
   const pending = new Set();
   for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
@@ -100,7 +100,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
   });
 
-  test('solves a level by touch, remembers that, and shares the run', async () => {
+  test('lets a student solve a level by touch, remembers the solved level, and shares the run', async () => {
     const page = await openPage('', PHONE);
     await click(page, 'Levels');
     await page.getByRole('dialog').getByRole('link', { name: FIRST_LEVEL.title }).tap();
@@ -140,7 +140,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await page.locator('.prediction').count()).toBe(0);
   });
 
-  test('works with the keyboard alone, with AltGr and without storage, and opens a level from a link', async () => {
+  test('works with the keyboard alone, with AltGr and without localStorage, and opens a custom level from a link', async () => {
     const page = await openPage(
       FIRST_LEVEL.name,
       {},
@@ -159,13 +159,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
-    await page.goto(`${PAGE.href}#${await createLevelFragment(TEACHERS_LEVEL)}`);
+    await page.goto(`${PAGE.href}#${await createLevelFragment(CUSTOM_LEVEL)}`);
     await page.getByRole('heading', { name: 'Away with n1' }).waitFor();
     await click(page, 'Crash');
     await page.getByText('It is down now.').waitFor();
   });
 
-  test('cuts a link, partitions the cluster and takes a typed command in free play', async () => {
+  test('cuts a link, partitions the cluster and accepts a typed command in free play', async () => {
     const page = await openPage('free', { reducedMotion: 'reduce' });
     const network = page.getByRole('group', { name: 'Network' });
     for (const name of ['n2', 'n1', 'Cut', 'Partition']) await network.getByRole('button', { name }).click();
@@ -177,7 +177,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     }
   });
 
-  test('steps through a failure from the lab, and shows no explanations that assume a correct node', async () => {
+  test('steps through a failure of a student’s own Raft implementation, and shows no explanations that assume a correct node', async () => {
     const edits: readonly Edit[] = [['&& isFree ', "&& !void console.log('<b>voting</b>') "]];
     const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
       const { outcome } = checkProgram(loadProgram(path), { seed: 1 });
@@ -204,19 +204,19 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
     expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
 
-    // A link may contain arbitrary numbers, and steps that refer to nodes or messages that do not exist.
+    // A crafted URL may contain arbitrary numbers, and steps that refer to nodes or messages that do not exist.
     const state = { ...at(end, 0).state, commitIndex: 1e300, currentTerm: -0.5 };
     const invalidStep = { ...at(steps, steps.length - 1), node: 9, state };
-    const address = await createFailureFragment({
+    const fragment = await createFailureFragment({
       ...failure,
       index: 1e300,
       start: [],
       steps: [invalidStep],
     });
-    await page.goto(`${PAGE.href}#${address}`);
+    await page.goto(`${PAGE.href}#${fragment}`);
     await click(page, 'Show cluster');
     await page.getByText('n9 receives a message').waitFor();
-    await page.goto(`${PAGE.href}#${address.slice(0, -20)}`);
+    await page.goto(`${PAGE.href}#${fragment.slice(0, -20)}`);
     await page.getByRole('alert').getByText('incomplete').waitFor();
   });
 

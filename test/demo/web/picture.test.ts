@@ -55,7 +55,7 @@ function createHeldMessage(id: number, from: number, to: number): PendingMessage
 
 const repeat = (term: number, length: number): number[] => Array.from({ length }, () => term);
 
-test('the table shows the ends of long logs and their first conflict, and marks every hidden entry as folded', () => {
+test('the log table shows the last entry of each long log and the first conflict, and marks all hidden entries as folded', () => {
   const servers = [
     createServer(1, [...repeat(1, 10), ...repeat(3, 40)]),
     createServer(2, [...repeat(1, 10), ...repeat(2, 15)]),
@@ -102,7 +102,7 @@ test('entries that a snapshot replaces are drawn as a snapshot, and are not stru
   expect(drawLogs(trace, 1).get(1)).toMatchObject({
     entries: [],
     struckOutEntries: [],
-    snapshotEnd: 3,
+    snapshotLastIndex: 3,
     commitMarkerIndex: 3,
   });
 });
@@ -131,7 +131,7 @@ test('votes are shown while candidates compete, and no longer once one of them h
   expect(findSplitVote(trace, 1)).toEqual([]);
 });
 
-test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other nor a label', (serverCount) => {
+test.each([2, 3, 5, 7, 9])('the messages between %i servers overlap neither each other nor a label', (serverCount) => {
   const ids = Array.from({ length: serverCount }, (_, i) => i + 1);
   const pending = ids
     .slice(1)

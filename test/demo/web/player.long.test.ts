@@ -1,4 +1,4 @@
-/** Plays every lesson with only what the page offers: its buttons, and the moments at which it pauses. */
+/** Plays every lesson as a student would on the page: it uses only the buttons, and acts only when the player pauses. */
 import { afterEach, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
@@ -36,27 +36,29 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
   return [...actions.map(({ command }) => command), ...sides.map((side) => createPartitionCommand(scene, ids, side))];
 }
 
+/** Removes the word `next` from a message selector, because a button and a solution may differ in it. */
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
 
 test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
-  '$title is solved with the buttons, and its link reopens it',
+  '$title can be solved with the buttons, and a shared link reopens the solved run',
   async ({ name, solution, wrongAttempts }) => {
     const player = await openPlayer(name);
     player.setSpeed(0.1);
     const notices = new Set<string>();
     player.subscribe(() => notices.add(player.view.notice));
-    let shouldRunFirst = false;
+    let shouldWaitBeforeNextAction = false;
     const playUntil = async (isDone: () => boolean): Promise<void> => {
       for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
     };
     for (const line of solution) {
       if (!actsOnCluster(line)) {
-        shouldRunFirst = true;
+        shouldWaitBeforeNextAction = true;
         continue;
       }
-      if (shouldRunFirst) await playUntilPaused(player);
-      if (shouldRunFirst) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
-      shouldRunFirst = false;
+      if (shouldWaitBeforeNextAction) await playUntilPaused(player);
+      if (shouldWaitBeforeNextAction)
+        await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
+      shouldWaitBeforeNextAction = false;
       if (player.view.isSolved) break;
       const command = formatAction(parseAction(line));
       const offeredCommands = listOfferedCommands(player.view);

@@ -1,4 +1,4 @@
-/** Drives the headless player as the page does. */
+/** Tests the player, which runs the lessons behind the web page, without a browser. */
 import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
@@ -13,13 +13,13 @@ import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './pla
 afterEach(closePlayers);
 
 const FIRST_LEVEL = at(LEVELS, 0);
-const LEVEL_WITH_RULE_OFF = defined(
+const LEVEL_WITH_DISABLED_RULE = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),
   'Figure 8',
 );
 
 describe('a level', () => {
-  test('is solved by its moves, and is unsolved again after undo', async () => {
+  test('is solved by the commands of its solution, and is unsolved again after undo', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     for (const line of FIRST_LEVEL.solution.filter(actsOnCluster)) await player.runCommand(line);
     expect(player.view.isSolved).toBe(false);
@@ -40,18 +40,18 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
   });
 
-  test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
+  test('gives feedback on a typical wrong attempt, and rejects commands that the level does not allow', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
     for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
     await player.runCommand('power cut');
-    expect(player.view.notice).toContain('not among the tools');
+    expect(player.view.notice).toContain('not available in this lesson');
   });
 
-  test('says that time is paused after a move, and a hint replaces any notice', async () => {
-    const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
+  test('says that time is paused after a command, and clears the notice when a hint is shown', async () => {
+    const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
     await player.runCommand('crash n1');
     expect(player.view.notice).toBe(PAUSED_NOTICE);
     await playUntilPaused(player);
@@ -64,7 +64,7 @@ describe('a level', () => {
     'has no violation when it is replayed with its disabled rule enabled, and free play never inherits a disabled rule',
     LONG,
     async () => {
-      const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
+      const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
       await revealSolution(player);
       expect(player.view.violation?.property).toBe('Leader Completeness');
       await player.replayWithRuleOn();
@@ -73,7 +73,7 @@ describe('a level', () => {
       expect(player.view.scene?.isRuleRestored).toBe(true);
       await player.reset();
       expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_RULE_OFF.broken);
+      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_DISABLED_RULE.broken);
       await player.open('free');
       expect(player.view.scene?.lesson).not.toHaveProperty('broken');
     },
@@ -100,8 +100,8 @@ test('a page of the tour waits for the prediction', async () => {
   expect(player.view.isSolved).toBe(true);
 });
 
-describe('time', () => {
-  test('steps back and forth over the same moments, and a move in the past discards the future', async () => {
+describe('playback', () => {
+  test('steps back and forth through the same points in time, and a command after a rewind discards the later history', async () => {
     const player = await openPlayer('free');
     await player.runCommand('set x 1');
     const timesMs = [];
@@ -133,11 +133,11 @@ describe('time', () => {
   });
 });
 
-describe('a link', () => {
+describe('a shared link', () => {
   test.each(['', 'free'])(
     'reopens the same run of the scene "%s", even if the link omits the scene',
-    async (address) => {
-      const player = await openPlayer(address);
+    async (sceneName) => {
+      const player = await openPlayer(sceneName);
       for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
         await player.runCommand(command);
         for (let i = 0; i < 12; i++) await player.tick(100);
