@@ -1,3 +1,4 @@
+// Tests the budget, which limits how many keys and bytes one log entry may visit and change.
 import { describe, expect, it, vi } from 'vitest';
 import { BUDGET, type Budget } from '../../src/kv/budget.ts';
 import { addBudget, decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
@@ -32,10 +33,10 @@ import { createLogCommand } from '../support/requests.ts';
 const ENGINES = ['memory', 'lsm'] as const;
 const K_PREFIX = createPrefixRange('k');
 
-/** A state machine that counts the versions that its engine skips. */
+/** Wraps a state machine, and counts the tombstones and old versions that its engine skips during scans. */
 class Replica {
   readonly machine: StateMachine;
-  skippedCount = 0;
+  skippedVersionCount = 0;
   readonly #lsm: LsmStore | undefined;
   readonly #engine: VersionEngine;
 
@@ -45,7 +46,7 @@ class Replica {
     const scan = engine.scan.bind(engine);
     engine.scan = (range, revision, onSkip) =>
       scan(range, revision, (version: Version) => {
-        this.skippedCount += 1;
+        this.skippedVersionCount += 1;
         onSkip?.(version);
       });
     this.#engine = engine;
@@ -60,7 +61,7 @@ class Replica {
     return response.kind === 'done' ? response.result : expect.fail(response.kind);
   }
 
-  fill(count: number, value = '0123456789', lease = 0n): this {
+  putKeys(count: number, value = '0123456789', lease = 0n): this {
     for (let i = 0; i < count; i++) this.apply(createPut(formatKey(i), value, lease));
     return this;
   }
@@ -93,8 +94,8 @@ const PUT_X = createPut('x', '');
 const PUT_IGNORING_VALUE = { ...createPut('k0000', ''), ignoreValue: true };
 
 /**
- * Operations on a store of ten 5-byte keys with 10-byte values. Each case names one limit of the budget, and the operation's
- * cost, which is the smallest value of that limit at which the operation is accepted.
+ * Operations on a store of ten 5-byte keys with 10-byte values. Each case has a description, an operation, one limit of the
+ * budget, and a cost. The cost is the smallest value of that limit at which the operation is accepted.
  */
 const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a deletion', deleteRange(K_PREFIX), 'keysChangedMax', 10],
@@ -103,7 +104,7 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a deletion', { ...deleteRange(K_PREFIX), prevKv: true }, 'bytesVisitedMax', 150],
   ['overlapping deletions', txn(PUT_X, deleteRange(K_PREFIX), deleteRange(K_PREFIX)), 'keysChangedMax', 11],
   ['overlapping deletions', txn(PUT_X, deleteRange(K_PREFIX), deleteRange(K_PREFIX)), 'keysVisitedMax', 21],
-  ['a put that keeps its value', txn(PUT_IGNORING_VALUE), 'bytesChangedMax', 15],
+  ['a put with ignoreValue', txn(PUT_IGNORING_VALUE), 'bytesChangedMax', 15],
   [
     'compares',
     createTxn([createUnchangedSinceCompare(K_PREFIX, 99), createUnchangedSinceCompare(K_PREFIX, 99)], [PUT_X]),
@@ -122,37 +123,37 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
     'keysVisitedMax',
     12,
   ],
-  ['a count', txn(PUT_X, readRange({ countOnly: true })), 'keysVisitedMax', 11],
-  ['a limited range', txn(PUT_X, readRange({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
-  ['a filtered range', txn(PUT_X, readRange({ minModRevision: 99 })), 'keysVisitedMax', 11],
-  ['a range at a past revision', txn(PUT_X, readRange({ revision: 5 })), 'keysVisitedMax', 5],
+  ['a count-only read', txn(PUT_X, readRange({ countOnly: true })), 'keysVisitedMax', 11],
+  ['a read with a limit', txn(PUT_X, readRange({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
+  ['a read with a revision filter', txn(PUT_X, readRange({ minModRevision: 99 })), 'keysVisitedMax', 11],
+  ['a read at a past revision', txn(PUT_X, readRange({ revision: 5 })), 'keysVisitedMax', 5],
   [
-    'a range over puts of the same transaction',
+    'a read of keys that the same transaction has put',
     txn(createPut('kk', ''), readRange({ countOnly: true })),
     'keysVisitedMax',
     12,
   ],
   [
-    'a count of the store before a write',
+    'a count of all keys at the revision before the transaction',
     txn(PUT_X, readRange({ range: ALL_KEYS, revision: 11, countOnly: true })),
     'keysVisitedMax',
     11,
   ],
-  ['single keys', txn(PUT_X, readRange({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
+  ['a read of a single key', txn(PUT_X, readRange({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
 ];
 
 describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere(/lsm/), (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
-    const replica = new Replica(engine).fill(10);
+    const replica = new Replica(engine).putKeys(10);
     const linesBefore = replica.machine.formatStateLines();
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
     expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'rejected', reason });
     expect(replica.machine.formatStateLines()).toEqual(linesBefore);
-    expect(replica.apply(operation, { [limit]: cost })).toEqual(new Replica(engine).fill(10).apply(operation));
+    expect(replica.apply(operation, { [limit]: cost })).toEqual(new Replica(engine).putKeys(10).apply(operation));
   });
 
   it('limits the number of different revisions that one transaction reads', () => {
-    const replica = new Replica(engine).fill(20);
+    const replica = new Replica(engine).putKeys(20);
     // Each revision after the first is charged 1/16 of `keysVisitedMax`, so 16 revisions fit into the budget and 17 do not.
     const reads = Array.from({ length: 17 }, (_, i) => readRange({ revision: i + 1 }));
     expect(replica.apply(txn(PUT_X, ...reads.slice(1)), {}).kind).toBe('txn');
@@ -164,7 +165,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     (limits) => {
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
-      replica.fill(3, '', 7n);
+      replica.putKeys(3, '', 7n);
       replica.machine.restore(replica.machine.applied, replica.machine.formatStateLines());
       const putWithLease = (i: number): ReturnType<typeof createPut> => createPut(formatKey(i), '', 7n);
       expect(replica.apply(txn(putWithLease(3), txn(putWithLease(4))), limits)).toMatchObject({
@@ -195,7 +196,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     for (let id = 1n; leases.count < LEASES_MAX - 1; id++) leases.grant(id, 10, 1);
     expect(replica.apply(txn(putWithTtl('c'), txn(putWithTtl('d'))), {})).toMatchObject(rejection);
     expect(replica.apply(txn(putWithTtl('a'), putWithTtl('c')), {}).kind).toBe('txn');
-    // The old lease of a key stays in the table if another key is attached to it, or is attached in the same transaction.
+    // A new TTL frees no slot in the table if the key's old lease is shared with another key. This also holds if the same
+    // transaction attaches that other key.
     expect(replica.apply(putSharingLease('d', 'a'), {}).kind).toBe('put');
     for (const operation of [
       putWithTtl('d'),
@@ -213,8 +215,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     expect(leases.count).toBe(LEASES_MAX + 1);
   });
 
-  it('skips tombstones and old versions once per revision, however many ranges cover them', () => {
-    const replica = new Replica(engine).fill(1000);
+  it('scans past tombstones and old versions only once per revision, no matter how many ranges contain them', () => {
+    const replica = new Replica(engine).putKeys(1000);
     replica.apply(txn(deleteRange({ start: 'k', end: 'k0500' }), deleteRange({ start: 'k0501', end: 'l' })));
     const pastRevision = replica.machine.store.revision;
     for (let i = 0; i < 500; i++) replica.apply(createPut('k0500', String(i)));
@@ -223,14 +225,15 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
       readRange(),
       readRange({ revision: pastRevision }),
     ]);
-    replica.skippedCount = 0;
+    replica.skippedVersionCount = 0;
     expect(replica.apply(txn(...rounds.flat()), {}).kind).toBe('txn');
-    // There are 2,500 versions, and three revisions are read: the past one, the newest, and that of the transaction.
-    expect(replica.skippedCount).toBeGreaterThan(1000);
-    expect(replica.skippedCount).toBeLessThan(4 * 2500);
+    // There are 2,500 versions. The transaction reads three revisions: `pastRevision`, the current one, and the one that it
+    // creates.
+    expect(replica.skippedVersionCount).toBeGreaterThan(1000);
+    expect(replica.skippedVersionCount).toBeLessThan(4 * 2500);
   });
 
-  it('reads the same keys as the model across runs of deleted keys', () => {
+  it('reads the same keys as the reference model when ranges contain many consecutive deleted keys', () => {
     const random = new Random('gaps');
     const [replica, model] = [new Replica(engine), new KvModel()];
     const generateKey = (): string => formatKey(random.int(0, 300));
@@ -258,7 +261,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
   });
 
   it('rejects sorting by value if the values exceed the memory limit, even if only keys are returned', () => {
-    const replica = new Replica(engine).fill(17, 'v'.repeat(1_000_000));
+    const replica = new Replica(engine).putKeys(17, 'v'.repeat(1_000_000));
     const sortedQuery = readRange({ keysOnly: true, sortTarget: 'value', sortOrder: 'ascending' });
     expect(replica.machine.query(sortedQuery)).toMatchObject({ reason: 'rangeTooLarge' });
     expect(replica.machine.query(txn(sortedQuery))).toMatchObject({ reason: 'rangeTooLarge' });
@@ -269,7 +272,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
 });
 
 describe('the budget', () => {
-  it('gives the same results on both engines, whatever they have compacted', () => {
+  it('gives the same results on both engines, no matter which versions they have already compacted', () => {
     const random = new Random('budgets');
     const [reference, ...compactingReplicas] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
     const reasons = new Set<string>();
@@ -293,7 +296,7 @@ describe('the budget', () => {
   });
 
   it('limits read-only transactions', () => {
-    const { machine } = new Replica('memory').fill(5000);
+    const { machine } = new Replica('memory').putKeys(5000);
     // 101 scans of 5,000 keys exceed the default limit on visited keys.
     const countQueries = Array.from({ length: 101 }, () => readRange({ countOnly: true }));
     expect(machine.query(txn(...countQueries))).toMatchObject({ reason: 'tooManyVisits' });
@@ -310,7 +313,7 @@ describe('the budget', () => {
     },
   );
 
-  it('lets a watch continue inside a large revision without rereading the keys that it has already received', () => {
+  it('lets a watch resume in the middle of a large revision without rereading the keys that it has already received', () => {
     const engine = new MemoryEngine();
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));

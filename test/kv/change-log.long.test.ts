@@ -1,4 +1,4 @@
-/** A watch that keeps reading changes gets exactly the changes that happened, whatever is compacted and restored meanwhile. */
+/** Tests that a watch receives exactly the changes that happened, even across compactions and snapshot restores. */
 import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -63,7 +63,8 @@ describe('ChangeLog', () => {
         model.apply(operation);
         if (random.chance(0.3)) engine.doBackgroundWork();
         if (random.chance(0.05)) watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
-        // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
+        // Simulate the installation of a snapshot. The engine keeps its versions, but the in-memory queue of recent changes is
+        // cleared.
         if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
         for (const watch of watches) {
           if (random.chance(0.8)) continue;
@@ -93,7 +94,7 @@ describe('ChangeLog', () => {
     expect(deliveredCount).toBeGreaterThan(2_000);
   });
 
-  it('splits many changes into responses of whole revisions, whether they are read from the engine or from memory', () => {
+  it('splits many changes into responses that hold whole revisions, whether they come from the engine or the in-memory queue', () => {
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(100_000);
     const writeAll = (): void => {

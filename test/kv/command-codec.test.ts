@@ -51,7 +51,7 @@ function tryDecode(bytes: Uint8Array): Command | undefined {
 }
 
 describe('encodeCommand(), decodeCommand()', () => {
-  it('round-trip every kind, with hostile keys and values', () => {
+  it('round-trip every kind of command, with hostile keys and values', () => {
     for (const command of COMMANDS) expect(decodeCommand(encodeCommand(command))).toEqual(command);
   });
 
@@ -74,7 +74,7 @@ describe('encodeCommand(), decodeCommand()', () => {
     );
   });
 
-  it('decode a command in place, and allow its session to be filled in later', () => {
+  it('decode a command at an offset in a buffer, and allow its session to be filled in after encoding', () => {
     for (const command of COMMANDS) {
       if (command.kind === 'openSession') continue;
       const { session = SESSION, operation } = command;
@@ -109,17 +109,17 @@ describe('decodeCommand()', () => {
   it.each([
     ['no bytes', [], 'Cannot decode command: cut short at byte 0'],
     ['an unknown kind', [0x16, 0], 'kind is 0x16'],
-    ['another version', [0x21, 0, 0, 0, 0, 0], 'kind is 0x21'],
+    ['an unknown format version', [0x21, 0, 0, 0, 0, 0], 'kind is 0x21'],
     ['an unknown flag', [0x11, 8, 0, 0, 0, 0], 'flags are 0x8'],
-    ['an expected value outside a put', [0x15, 2, 0, 0, 0, 0, 0, 0, 0, 0], 'flags are 0x2'],
+    ['an expected value in a command that is not a put', [0x15, 2, 0, 0, 0, 0, 0, 0, 0, 0], 'flags are 0x2'],
     ['a key that is expected to be absent and to have a value', [0x11, 6, 0, 0, 0, 0], 'both absent'],
     [
-      'a plain put that is not in its shortest encoding',
+      'a put without options that does not use the short encoding',
       [0x15, 0, 0x11, ...Array.from({ length: 18 }, () => 0)],
       'not in its shortest form',
     ],
-    ['bytes after openSession', [0x14, 0, 0], 'bytes after its end'],
-    ['bytes after a deletion', [0x15, 0, 0x12, 2, 0, 0, 0, 0, 0, 0], 'bytes after its end'],
+    ['bytes after openSession', [0x14, 0, 0], 'unexpected trailing bytes'],
+    ['bytes after a deletion', [0x15, 0, 0x12, 2, 0, 0, 0, 0, 0, 0], 'unexpected trailing bytes'],
     ['a key length beyond the end of the input', [0x11, 0, 2, 0, 0, 0, 0x61], 'too many'],
     ['a huge key length', [0x11, 0, 0xff, 0xff, 0xff, 0xff], 'too many'],
     ['session 0', [0x15, 1, ...Array.from({ length: 24 }, () => 0), 0, 0, 0, 0], 'session numbers out of range'],

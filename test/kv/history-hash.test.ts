@@ -62,7 +62,7 @@ test('the hash matches etcd at each revision and after compactions', () => {
   ]);
 });
 
-test('the hash of a store without keys covers the versions that survived compaction', () => {
+test('the hash of a store whose keys are all deleted still includes the versions that have not been compacted', () => {
   const deleteAllKeys = (): void => apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
   expect(readHashes(0)).toEqual([1_084_519_789]);
   apply(createPut('h', '1'));
@@ -71,7 +71,7 @@ test('the hash of a store without keys covers the versions that survived compact
   expect(readHashes(0)).toEqual([3_588_358_684]);
   deleteAllKeys();
   expect(readHashes(0, 4)).toEqual([3_912_631_963, 3_912_631_963]);
-  // Later writes do not change the hash at revision 4, which has no keys.
+  // At revision 4, all keys are deleted. Later writes do not change the hash at that revision.
   apply(createPut('h', '3'));
   apply(createPut('i', '4'));
   expect(readHashes(0, 4, 5, 6)).toEqual([1_297_629_629, 3_912_631_963, 2_253_999_930, 1_297_629_629]);

@@ -1,3 +1,5 @@
+// Tests the lease clock, which measures the time to live of leases. The leader writes checkpoints of this clock to the log, so
+// that the next leader can continue from them.
 import { describe, expect, it } from 'vitest';
 import { LeaseClock, CHECKPOINT_MS_MAX, CHECKPOINT_MS_MIN, REVOKE_RETRY_MS } from '../../src/kv/lease-clock.ts';
 import { type Lease, LeaseTable } from '../../src/kv/leases.ts';
@@ -17,7 +19,7 @@ class Replica {
   readonly #offsetMs: number;
   readonly #rate: number;
   appliedIndex = 0;
-  believesItLeads = false;
+  believesItIsLeader = false;
 
   constructor(random: Random) {
     this.#offsetMs = random.int(0, 1_000_000);
@@ -29,20 +31,22 @@ class Replica {
   }
 }
 
-/** Three replicas with changing leaders, and one shared log that commits slowly. */
+/** A model of three replicas that share one log. Entries commit with a random delay, and the leader changes at random. */
 class LeaseCluster {
   readonly random: Random;
   readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockCheckpoint)[] = [];
   readonly replicas: Replica[];
-  leaderIndex = 0;
+  /** The position of the leader in `replicas`. */
+  leaderPosition = 0;
+  /** Whether the leader has applied the whole log and has called `promote()` on its lease clock. */
   isLeaderPromoted = false;
   commitIndex = 0;
   nowMs = 0;
   /**
-   * For each lease, the time until which the lease's owner may rely on holding it. That period starts when the leader applies the
-   * grant or renewal.
+   * For each lease, the time until which its owner may rely on holding it. The time is set when the leader applies a grant or a
+   * renewal.
    */
-  readonly promisedUntilMs = new Map<bigint, number>();
+  readonly validUntilMs = new Map<bigint, number>();
   revokedCount = 0;
 
   constructor(seed: number) {
@@ -51,7 +55,7 @@ class LeaseCluster {
   }
 
   apply(replica: Replica, upToIndex: number): void {
-    const isLeader = this.isLeaderPromoted && replica === this.replicas[this.leaderIndex];
+    const isLeader = this.isLeaderPromoted && replica === this.replicas[this.leaderPosition];
     while (replica.appliedIndex < upToIndex) {
       const operation = at(this.log, replica.appliedIndex);
       replica.appliedIndex += 1;
@@ -59,16 +63,17 @@ class LeaseCluster {
       switch (operation.kind) {
         case 'leaseGrant': {
           const lease = table.grant(operation.id, operation.ttlSeconds, index);
-          if (isLeader && typeof lease !== 'string') this.#recordPromise(lease);
+          if (isLeader && typeof lease !== 'string') this.#recordValidUntil(lease);
           break;
         }
         case 'leaseKeepAlive': {
           const lease = table.keepAlive(operation.id, index);
-          if (isLeader && lease !== undefined) this.#recordPromise(lease);
+          if (isLeader && lease !== undefined) this.#recordValidUntil(lease);
           break;
         }
         case 'leaseRevoke': {
           const { id, applied = 0 } = operation;
+          // Ignore the revocation if the lease is gone, or was renewed after the leader proposed the revocation.
           if ((table.get(id)?.begunAt ?? Infinity) > applied) break;
           table.revoke(id);
           if (isLeader) this.#checkRevocation(id);
@@ -81,21 +86,21 @@ class LeaseCluster {
           unreachable(operation);
       }
     }
-    // A deposed leader may apply entries of the next leader, including checkpoints, before it is demoted.
-    if (replica.believesItLeads && !isLeader) replica.clock.stepDown();
-    replica.believesItLeads = isLeader;
+    // A former leader may apply entries of the next leader, including clock checkpoints, before its lease clock is demoted.
+    if (replica.believesItIsLeader && !isLeader) replica.clock.stepDown();
+    replica.believesItIsLeader = isLeader;
     replica.clock.syncToCheckpoint(replica.toLocalMs(this.nowMs));
   }
 
-  #recordPromise({ id, ttlMs }: Lease): void {
+  #recordValidUntil({ id, ttlMs }: Lease): void {
     // The clocks of two nodes may drift in opposite directions, so the margin is twice the drift.
-    this.promisedUntilMs.set(id, this.nowMs + ttlMs * (1 - 2 * DRIFT_MAX));
+    this.validUntilMs.set(id, this.nowMs + ttlMs * (1 - 2 * DRIFT_MAX));
   }
 
   #checkRevocation(id: bigint): void {
-    const untilMs = this.promisedUntilMs.get(id) ?? 0;
+    const untilMs = this.validUntilMs.get(id) ?? 0;
     expect(this.nowMs, `lease ${id} was revoked too early`).toBeGreaterThanOrEqual(untilMs);
-    this.promisedUntilMs.delete(id);
+    this.validUntilMs.delete(id);
     this.revokedCount += 1;
   }
 
@@ -103,13 +108,13 @@ class LeaseCluster {
     const { random } = this;
     this.nowMs += random.int(1, random.chance(0.02) ? 60_000 : 600);
     if (random.chance(0.4)) this.commitIndex = random.int(this.commitIndex, this.log.length);
-    const leader = at(this.replicas, this.leaderIndex);
+    const leader = at(this.replicas, this.leaderPosition);
     this.apply(leader, this.commitIndex);
     for (const each of this.replicas)
       if (each !== leader && random.chance(0.6)) this.apply(each, random.int(each.appliedIndex, this.commitIndex));
     if (!this.isLeaderPromoted && leader.appliedIndex === this.log.length) {
       leader.clock.becomeLeader(leader.toLocalMs(this.nowMs), 500);
-      leader.believesItLeads = true;
+      leader.believesItIsLeader = true;
       this.isLeaderPromoted = true;
     }
     if (this.isLeaderPromoted) this.#proposeEntries(leader);
@@ -136,7 +141,7 @@ class LeaseCluster {
     this.log.length = random.int(this.commitIndex, this.log.length);
     this.commitIndex = this.log.length;
     if (random.chance(0.4)) this.replicas[random.int(0, 2)] = new Replica(random);
-    this.leaderIndex = random.int(0, 2);
+    this.leaderPosition = random.int(0, 2);
   }
 }
 
@@ -176,7 +181,7 @@ describe('LeaseClock', () => {
 
   it('follows a checkpoint of the next leader that was applied before this node was demoted', () => {
     const { table, clock, lease } = createLeaderClock();
-    // The next leader was restarted, and continued from the last checkpoint.
+    // The next leader had restarted, so its lease clock continued from the last checkpoint and is behind this node's clock.
     table.applyCheckpoint(50_000, 2);
     clock.stepDown();
     clock.syncToCheckpoint(200_000);
@@ -190,7 +195,8 @@ describe('LeaseClock', () => {
     expect(clock.nextDueMs(0)).toBe(Infinity);
     table.grant(1n, 10, 1);
     table.grant(2n, 100_000, 2);
-    // The node has led for so long that the short checkpoint intervals of a new leader no longer apply.
+    // A new leader writes checkpoints more often. By this time, the node has been the leader long enough to use the normal
+    // intervals.
     const startMs = 10_000_000;
     expect(clock.nextDueMs(startMs)).toBe(startMs + CHECKPOINT_MS_MIN);
     expect(clock.takeDueCheckpoint(startMs + CHECKPOINT_MS_MIN)).toBe(startMs + CHECKPOINT_MS_MIN);

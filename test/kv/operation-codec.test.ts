@@ -37,7 +37,9 @@ const QUERY_RESULT = createCodec('result of a query', queryResult);
 
 const PUT = createPut('k', 'v');
 
-/** Whether the bytes are rejected. Bytes that are accepted must be the canonical encoding of their value. */
+/**
+ * Returns whether the codec rejects the bytes. If it accepts them, checks that they are the canonical encoding of their value.
+ */
 function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
   let value: T;
   try {
@@ -51,7 +53,10 @@ function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean
   return false;
 }
 
-/** Checks a round trip of the value, and the decoding of every truncation, of flipped bits and of a trailing byte. */
+/**
+ * Checks that the value survives a round trip. Also checks how the codec decodes damaged bytes: every truncation, flipped bits,
+ * and an extra trailing byte.
+ */
 function checkCodec<T>(codec: Codec<T>, value: T): void {
   const bytes = codec.encode(value);
   expect(codec.decode(bytes)).toEqual(value);
@@ -183,12 +188,12 @@ describe('the codecs of operations, queries and results', () => {
   it('reject input that is too long or too deeply nested', () => {
     // 0x13 is the tag of a transaction. The next four bytes are the number of its compares.
     const hugeCountBytes = Uint8Array.of(0x13, 0xff, 0xff, 0xff, 0xff);
-    expect(() => OPERATION.decode(hugeCountBytes)).toThrow('items are too many');
+    expect(() => OPERATION.decode(hugeCountBytes)).toThrow('too many items');
     const nestingLevel = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
     const deeplyNestedBytes = concatBytes(Array.from({ length: 100_000 }, () => nestingLevel));
     expect(() => OPERATION.decode(deeplyNestedBytes)).toThrow(OxideError);
     expect(() => QUERY.decode(OPERATION.encode({ kind: 'txn', compares: [], success: [PUT], failure: [] }))).toThrow(
-      'a transaction that writes',
+      'a transaction in a query must be read-only',
     );
   });
 
@@ -199,7 +204,7 @@ describe('the codecs of operations, queries and results', () => {
       const withSession = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
       const bytes = encodeCommand(withSession);
       expect(decodeCommand(bytes)).toEqual(withSession);
-      // The value of a plain put has no length prefix, so a truncated value cannot be detected.
+      // The value of a put without options has no length prefix, so a truncated value cannot be detected.
       const unprefixedBytes = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
       for (let length = 0; length < bytes.length - unprefixedBytes; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
@@ -225,7 +230,7 @@ function txn(success: Txn['success'], failure: Txn['failure'] = []): Txn {
 }
 
 describe('checkOperation()', () => {
-  it('allows TXN_OPERATIONS_MAX steps in a list, minus the steps of its enclosing lists', () => {
+  it('limits the steps of a branch to TXN_OPERATIONS_MAX, minus the steps of the enclosing transactions', () => {
     expect(checkOperation(txn(createPuts(TXN_OPERATIONS_MAX), createPuts(TXN_OPERATIONS_MAX)))).toBeUndefined();
     expect(checkOperation(txn(createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
     expect(checkOperation(txn([], createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
@@ -248,7 +253,7 @@ describe('checkOperation()', () => {
     expect(checkOperation(txn([nestedTxn]))).toBe('tooManyOperations');
   });
 
-  it('limits a whole transaction to TXN_TREE_OPERATIONS_MAX operations', () => {
+  it('limits a transaction, including its nested transactions, to TXN_TREE_OPERATIONS_MAX operations', () => {
     const child = txn(
       Array.from({ length: 64 }, (_, i) => ({
         kind: 'deleteRange',

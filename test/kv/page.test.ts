@@ -1,4 +1,7 @@
-/** The pages of a range together contain the whole range at one revision, and no page exceeds the limits. */
+/**
+ * Tests paginated range reads. Together, the pages must contain the whole range at one revision, and each page must end at its
+ * size limit.
+ */
 import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -40,7 +43,7 @@ class TestStore {
 }
 
 describe('a page query', () => {
-  test('ends with the key at which the page reaches its limit of keys or bytes', () => {
+  test('ends a page with the key that reaches the limit on keys or bytes', () => {
     const store = new TestStore();
     const keys = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of keys) store.set(name, encodeUtf8('v'));

@@ -1,4 +1,7 @@
-/** Every state that the state machine can reach must be restorable from its checkpoint, even at the limits. */
+/**
+ * Tests that every reachable state of the state machine can be restored from a checkpoint (an on-disk snapshot), even when the
+ * state is at its size limits.
+ */
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command, Result } from '../../src/kv/command.ts';
@@ -90,7 +93,7 @@ function toJsonValue(value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 
-/** Generates an operation whose numbers, sizes or depth are at a limit, or which shares the lease of another key. */
+/** Generates an operation with extreme numbers, sizes or nesting depth. The operation may also use the lease of another key. */
 function generateExtremeOperation(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
@@ -132,7 +135,7 @@ function applyRandomCommands(replica: Replica, random: Random, count: number): v
     const operation = random.chance(0.5)
       ? generateExtremeOperation(random, machine)
       : generateOperation(random, machine.store.revision);
-    // Deleting a wide range would shrink the store, which has to stay at its limits.
+    // Skip range operations on a large store, because a wide deletion would take the store below its size limits.
     if (
       machine.store.count > 1000 &&
       /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toJsonValue(value)))
@@ -168,7 +171,8 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
         session: { id: 2, seq, ackedBelow: 0 },
       });
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, ONE_DAY_TTL);
-    // Keys that share a single-key lease get leases of their own, although the table is full.
+    // Attach new keys to an existing single-key lease, and then put them again with a TTL. Each key gets a new lease, which grows
+    // the table beyond its limit.
     const [sharedLease = 0n] = replica.machine.leases.ids();
     for (let i = 0; i < 3; i++) for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);

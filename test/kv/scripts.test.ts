@@ -1,4 +1,4 @@
-/** Runs the scripts in ./scripts, each of which is a scenario for the state machine, on both engines. */
+/** Runs each state machine scenario in ./scripts on the model engine and on the memory engine. */
 import { describe, expect } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';

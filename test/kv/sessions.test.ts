@@ -40,7 +40,7 @@ function readStoredValue(): string | undefined {
   return machine.get('x');
 }
 
-/** Creates the response to a put in entry `index` that created `revision`. */
+/** Creates the expected response to a put that was logged at `index` and created `revision`. */
 function createPutResponse(index: number, revision: number): Result {
   return { kind: 'done', index, result: { kind: 'put', revision, previous: undefined } };
 }
@@ -51,12 +51,12 @@ function createResponseWithSize(bytes: number): SessionResponse {
   return { kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous } };
 }
 
-function createSessionTag(seq: number, ackedBelow = 0): CommandSession {
+function createCommandSession(seq: number, ackedBelow = 0): CommandSession {
   return { id: 1, seq, ackedBelow };
 }
 
 describe('a session', () => {
-  it('uses the index of its entry as its id by default', () => {
+  it('uses the log index of its openSession entry as its id by default', () => {
     machine.applyNoop(1);
     expect(openSession()).toBe(2);
     expect(openSession()).toBe(3);
@@ -68,7 +68,7 @@ describe('a session', () => {
     expect(machine.sessionCount).toBe(1);
   });
 
-  it('returns the first response to a retry, and applies nothing', () => {
+  it('answers a retry with the original response, and applies nothing', () => {
     const id = openSession();
     const firstResponse = putInSession(id, 1, 'a');
     expect(firstResponse).toEqual(createPutResponse(2, 2));
@@ -87,7 +87,7 @@ describe('a session', () => {
     expect(readStoredValue()).toBe('a');
   });
 
-  it('returns the result of the first attempt to a retried delete', () => {
+  it('answers a retried delete with the result of the first attempt', () => {
     const id = openSession();
     putInSession(id, 1, 'a');
     const session = { id, seq: 2, ackedBelow: 0 };
@@ -96,7 +96,7 @@ describe('a session', () => {
     expect(apply(createLogCommand(createDelete('x'), session))).toEqual(firstResponse);
   });
 
-  it('returns the originally seen value to a retry of a failed compare-and-set', () => {
+  it('answers a retry of a failed compare-and-set with the value that the first attempt saw', () => {
     const id = openSession();
     putInSession(id, 1, 'then');
     const session = { id, seq: 2, ackedBelow: 0 };
@@ -159,7 +159,7 @@ describe('a session', () => {
     expect(readStoredValue()).toBe('b');
   });
 
-  it('is reported as expired while it stores SESSION_RESPONSES_MAX unacknowledged responses', () => {
+  it('rejects new commands as sessionExpired while it stores SESSION_RESPONSES_MAX unacknowledged responses', () => {
     const id = openSession();
     for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(putInSession(id, seq, 'a').kind).toBe('done');
     const nextSeq = SESSION_RESPONSES_MAX + 1;
@@ -215,7 +215,7 @@ describe('the session table', () => {
     expect(putInSession(third, 1, 'c').kind).toBe('sessionExpired');
   });
 
-  it('keeps the order of use across a restore', () => {
+  it('keeps the least-recently-used order across a restore', () => {
     const ids = Array.from({ length: SESSIONS_MAX }, () => openSession());
     const [first = 0, second = 0] = ids;
     putInSession(first, 1, 'a');
@@ -231,23 +231,23 @@ describe('the session table', () => {
 /** Opens a session and fills it with responses up to its size limit. */
 function openFullSession(table: SessionTable, id: number): void {
   table.open(id);
-  const tag = { id, seq: 1, ackedBelow: 0 };
-  expect(table.admit(tag)).toBeUndefined();
-  table.storeResponse(tag, createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
+  const session = { id, seq: 1, ackedBelow: 0 };
+  expect(table.admit(session)).toBeUndefined();
+  table.storeResponse(session, createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
 }
 
 describe('SessionTable', () => {
-  it('reports a session with SESSION_RESPONSE_BYTES_MAX of responses as expired, until some are acknowledged', () => {
+  it('rejects new commands as sessionExpired while a session stores SESSION_RESPONSE_BYTES_MAX of unacknowledged responses', () => {
     const table = new SessionTable();
     table.open(1);
-    expect(table.admit(createSessionTag(1))).toBeUndefined();
-    table.storeResponse(createSessionTag(1), createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
-    expect(table.admit(createSessionTag(2))).toMatchObject({ kind: 'sessionExpired' });
-    expect(table.admit(createSessionTag(1))).toMatchObject({ kind: 'done' });
-    expect(table.admit(createSessionTag(2, 2))).toBeUndefined();
+    expect(table.admit(createCommandSession(1))).toBeUndefined();
+    table.storeResponse(createCommandSession(1), createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
+    expect(table.admit(createCommandSession(2))).toMatchObject({ kind: 'sessionExpired' });
+    expect(table.admit(createCommandSession(1))).toMatchObject({ kind: 'done' });
+    expect(table.admit(createCommandSession(2, 2))).toBeUndefined();
   });
 
-  it('evicts least recently used sessions beyond SESSIONS_BYTES_MAX', () => {
+  it('evicts the least recently used sessions when all responses together exceed SESSIONS_BYTES_MAX', () => {
     const table = new SessionTable();
     const count = SESSIONS_BYTES_MAX / SESSION_RESPONSE_BYTES_MAX;
     for (let id = 1; id <= count; id++) openFullSession(table, id);

@@ -1,4 +1,7 @@
-/** Replicas are compared by this hash. It is stored on disk, so its values must never change. */
+/**
+ * Tests the order-independent hash that is used to compare the states of replicas. Hashes are stored on disk, so the algorithm
+ * must never change.
+ */
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';

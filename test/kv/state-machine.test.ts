@@ -42,7 +42,7 @@ function createSessionCommand(seq: number, operation: Operation): Command {
   return createLogCommand(operation, { id: 1, seq, ackedBelow: 0 });
 }
 
-/** Creates a new state machine from the state lines of `machine` and a copy of the versions in `sourceEngine`. */
+/** Creates a new state machine from the serialized state of `machine` and a copy of the versions in `sourceEngine`. */
 function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMachine {
   const engine = new ModelEngine();
   for (const version of sourceEngine.versions) engine.put(version);
@@ -81,7 +81,7 @@ describe('StateMachine', () => {
     },
   );
 
-  it('gives equal state lines and hashes for equal commands, and behaves the same after a restore', () => {
+  it('gives the same serialized state and hash for the same commands, and behaves the same after a restore', () => {
     const random = new Random('restore');
     const engines = [new ModelEngine(), new ModelEngine()] as const;
     const machine = new StateMachine(engines[0]);
@@ -147,7 +147,7 @@ describe('StateMachine', () => {
     expect(hashes.size).toBe(histories.length);
   });
 
-  it('accepts `compactAtZero` only once, even across a restore, and always accepts `compact` at revision 0', () => {
+  it('accepts a `compactAtZero` operation only once, even across a restore, but accepts a `compact` at revision 0 repeatedly', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
@@ -178,7 +178,7 @@ describe('StateMachine', () => {
     expect(rejection).toMatchObject({ result: { kind: 'rejected', reason: 'leaseNotFound' } });
   });
 
-  it('rejects state lines that are truncated, duplicated, out of order or changed in any one character', () => {
+  it('rejects a serialized state with a missing, duplicated, misplaced or corrupted line', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     applyCommand(machine, { kind: 'openSession', id: undefined });
@@ -194,8 +194,8 @@ describe('StateMachine', () => {
     for (let i = 0; i < lines.length; i++) {
       const line = defined(lines[i], 'line');
       // Removing a session, or a lease without keys, gives a different state that is still valid.
-      const isNeeded = line.includes('"revision"') || line.includes('"lease":"7"');
-      if (isNeeded) expect(restoreFrom(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
+      const isRequiredLine = line.includes('"revision"') || line.includes('"lease":"7"');
+      if (isRequiredLine) expect(restoreFrom(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
       expect(restoreFrom(lines.toSpliced(i, 0, line))).toThrow(CorruptionError);
       if (i > 0)
         expect(restoreFrom([...lines.slice(1, i + 1), ...lines.slice(0, 1), ...lines.slice(i + 1)])).toThrow(
@@ -203,8 +203,8 @@ describe('StateMachine', () => {
         );
       for (let offset = 0; offset < line.length; offset++) {
         const changedLine = `${line.slice(0, offset)}~${line.slice(offset + 1)}`;
-        const hasFreeText = /"(?:keyList|hash)"/.test(line);
-        if (!hasFreeText) expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
+        const acceptsAnyCharacter = /"(?:keyList|hash)"/.test(line);
+        if (!acceptsAnyCharacter) expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
       }
     }
     expect(restoreFrom([])).toThrow(CorruptionError);
@@ -254,7 +254,7 @@ describe('StateMachine', () => {
     expect(machine.findDueCompaction(10)).toBeUndefined();
   });
 
-  it('lists the most recently written keys, and other keys if there are too few', () => {
+  it('lists the most recently written keys first, and fills the rest of the list with other keys', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (const key of ['c', 'a', 'b', 'd']) apply(machine, put(key, '1'));
@@ -309,7 +309,7 @@ describe('StateMachine', () => {
       expect(apply(machine, createTxn([], [put('a', largeValue), ...reads.slice(2)])).kind).toBe('txn');
     });
 
-    it('includes the keys that a limited read returns only because earlier keys were deleted', () => {
+    it('includes the keys that a read with a limit returns only because the transaction deleted the keys before them', () => {
       const machine = new StateMachine(new MemoryEngine());
       apply(machine, createTxn([], [put('a', '1'), put('b', largeValue)]));
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: ALL_KEYS, limit: 1 }));
