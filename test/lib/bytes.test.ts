@@ -122,7 +122,7 @@ describe('uint64', () => {
     expect(() => writeUint64(new DataView(new ArrayBuffer(8)), 0, value)).toThrow(AssertionError);
   });
 
-  test('does not read bytes above the safe range as a safe integer', () => {
+  test('reads a number above the safe range as an unsafe integer, so that callers can detect it', () => {
     const view = new DataView(new ArrayBuffer(8));
     view.setBigUint64(0, 2n ** 53n, true);
     expect(Number.isSafeInteger(readUint64(view, 0))).toBe(false);

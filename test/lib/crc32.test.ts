@@ -29,7 +29,7 @@ describe('crc32', () => {
     ['The quick brown fox jumps over the lazy dog', 0x414f_a339],
     ['\0'.repeat(32), 0x190a_55ad],
     ['\u00ff'.repeat(32), 0xff6c_ab0b],
-  ])('of %j has the known value', (input, expected) => {
+  ])('returns the known checksum of %j', (input, expected) => {
     expect(crc32(toBytes(input))).toBe(expected);
   });
 
@@ -42,7 +42,7 @@ describe('crc32', () => {
     }
   });
 
-  test('continues from a seed, wherever the input is split', () => {
+  test('can continue from the checksum of a prefix, wherever the input is split', () => {
     const random = new Random(2);
     const bytes = randomBytes(random, 70);
     const wholeCrc = crc32(bytes);

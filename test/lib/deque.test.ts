@@ -16,7 +16,7 @@ describe('Deque', () => {
     expect([deque.shift(), deque.peek(), deque.length]).toEqual([undefined, undefined, 0]);
   });
 
-  test.each([1, 2, 15, 16, 17, 33])('rejects a further element at its limit of %d', (limit) => {
+  test.each([1, 2, 15, 16, 17, 33])('rejects a push when it holds its limit of %d elements', (limit) => {
     const deque = new Deque<number>(limit);
     for (let i = 0; i < limit; i++) expect(deque.push(i)).toBe(true);
     expect(deque.push(-1)).toBe(false);

@@ -22,8 +22,8 @@ describe('InFlightMap', () => {
         if (inFlight.has(key) !== hasKey) differences.push(`seed ${seed}: has ${key}`);
         if (inFlight.get(key) !== model.get(key)) differences.push(`seed ${seed}: get ${key}`);
         if (random.int(0, 9) === 0) {
-          inFlight.set(key, `again ${i}`);
-          model.set(key, `again ${i}`);
+          inFlight.set(key, `overwritten ${i}`);
+          model.set(key, `overwritten ${i}`);
         } else if (model.size > targetSize) {
           if (inFlight.delete(key) !== model.delete(key)) differences.push(`seed ${seed}: ${key}`);
         } else {

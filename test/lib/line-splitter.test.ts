@@ -53,7 +53,7 @@ describe('LineSplitter', () => {
   });
 
   test.each([1, 7, 64, 1000])(
-    'overflows on a line over the limit in chunks of %d bytes, and returns no lines after it',
+    'overflows when a line exceeds the limit, and returns no further lines (chunks of %d bytes)',
     (chunkBytes) => {
       const splitter = new LineSplitter(100);
       const stream = toBytes(`${'a'.repeat(100)}\n${'b'.repeat(101)}\nc\n`);

@@ -4,21 +4,21 @@ import { Random } from '../../src/lib/random.ts';
 
 /** The authors' C code, ported to BigInt. It is slow, but easy to compare with https://prng.di.unimi.it/xoshiro128starstar.c */
 class ReferenceRandom {
-  readonly s: bigint[];
+  readonly state: bigint[];
 
-  constructor(s: readonly bigint[]) {
-    this.s = [...s];
+  constructor(state: readonly bigint[]) {
+    this.state = [...state];
   }
 
   next(): number {
-    const [a = 0n, b = 0n, c = 0n, d = 0n] = this.s;
+    const [a = 0n, b = 0n, c = 0n, d = 0n] = this.state;
     const result = u32(rotateLeft(u32(b * 5n), 7n) * 9n);
     const c2 = c ^ a;
     const d2 = d ^ b;
-    this.s[1] = b ^ c2;
-    this.s[0] = a ^ d2;
-    this.s[2] = c2 ^ u32(b << 9n);
-    this.s[3] = rotateLeft(d2, 11n);
+    this.state[1] = b ^ c2;
+    this.state[0] = a ^ d2;
+    this.state[2] = c2 ^ u32(b << 9n);
+    this.state[3] = rotateLeft(d2, 11n);
     return Number(result);
   }
 }
@@ -31,7 +31,7 @@ function rotateLeft(x: bigint, bits: bigint): bigint {
   return u32((x << bits) | (x >> (32n - bits)));
 }
 
-/** Derives the initial state from a seed: FNV-1a of its text, spread by four steps of splitmix32. */
+/** Derives the initial state from a seed. It hashes the seed with FNV-1a, and expands the hash to four words with splitmix32. */
 function deriveState(seed: string): readonly bigint[] {
   let h = 0x811c9dc5n;
   for (let i = 0; i < seed.length; i++) h = u32((h ^ BigInt(seed.charCodeAt(i))) * 0x01000193n);
@@ -66,7 +66,7 @@ describe('Random', () => {
     },
   );
 
-  test('treats a number and its text as the same seed, and other seeds as different', () => {
+  test('produces the same values for the seeds 7 and "7", and different values for different seeds', () => {
     expect(new Random(7).uint32()).toBe(new Random('7').uint32());
     const firstValues = new Set(Array.from({ length: 1000 }, (_, seed) => new Random(seed).uint32()));
     expect(firstValues.size).toBeGreaterThan(995);
@@ -94,7 +94,7 @@ describe('Random', () => {
     expect(random.int(5, 5)).toBe(5);
   });
 
-  test('toShuffled() gives every order of the same elements, and pick() every element', () => {
+  test('toShuffled() can return every permutation, and pick() can return every element', () => {
     const random = new Random(4);
     const orders = Array.from({ length: 200 }, () => random.toShuffled(['a', 'b', 'c']).join(''));
     expect([...new Set(orders)].toSorted()).toEqual(['abc', 'acb', 'bac', 'bca', 'cab', 'cba']);

@@ -41,7 +41,7 @@ describe('sanitize', () => {
     },
   );
 
-  test('is idempotent, and leaves no control, bidi control or surrogate, for every code unit', () => {
+  test('is idempotent for every UTF-16 code unit, and leaves no control character, bidi control or lone surrogate', () => {
     const failingCodes: number[] = [];
     for (let code = 0; code <= 0xffff; code++) {
       const sanitized = sanitize(`<${String.fromCharCode(code)}>`);

@@ -15,39 +15,40 @@ import {
   mapValidator,
 } from '../../src/lib/validate.ts';
 
-const expectSample = expectFields({
+const validateSample = expectFields({
   count: expectNatural(1, 9),
   ratio: expectNumber(0, 1),
   name: allowMissing(expectText(/^[a-z]+$/)),
   pairs: expectList(expectPair(expectNatural(), expectBoolean), 2),
   order: expectEnum('up', 'down'),
 });
-const VALID = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
+const VALID_SAMPLE = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
 
 describe('a validator', () => {
   test('accepts a valid value, with or without its optional fields', () => {
-    expect(expectSample(VALID, 'it')).toStrictEqual(VALID);
-    expect(expectSample({ ...VALID, name: 'a' }, 'it')).toStrictEqual({ ...VALID, name: 'a' });
+    // The second argument is the name by which error messages refer to the whole value.
+    expect(validateSample(VALID_SAMPLE, 'it')).toStrictEqual(VALID_SAMPLE);
+    expect(validateSample({ ...VALID_SAMPLE, name: 'a' }, 'it')).toStrictEqual({ ...VALID_SAMPLE, name: 'a' });
   });
 
   test.each<[object | string | null, string]>([
     [null, 'it is null, expected an object'],
     ['text', 'it is "text", expected an object'],
-    [[VALID], 'it is a list, expected an object'],
-    [{ ...VALID, count: 0 }, 'count is 0, expected a whole number from 1 to 9'],
-    [{ ...VALID, count: '3' }, 'count is "3", expected a whole number from 1 to 9'],
-    [{ ...VALID, ratio: 2 }, 'ratio is 2, expected a number from 0 to 1'],
-    [{ ...VALID, name: 'A' }, 'name is "A", expected text'],
-    [{ ...VALID, name: null }, 'name is null, expected text'],
-    [{ ...VALID, pairs: undefined }, 'pairs is missing, expected a list of at most 2'],
-    [{ ...VALID, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
-    [{ ...VALID, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
-    [{ ...VALID, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
-    [{ ...VALID, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
-    [{ ...VALID, other: 1 }, 'field other is unknown'],
+    [[VALID_SAMPLE], 'it is a list, expected an object'],
+    [{ ...VALID_SAMPLE, count: 0 }, 'count is 0, expected a whole number from 1 to 9'],
+    [{ ...VALID_SAMPLE, count: '3' }, 'count is "3", expected a whole number from 1 to 9'],
+    [{ ...VALID_SAMPLE, ratio: 2 }, 'ratio is 2, expected a number from 0 to 1'],
+    [{ ...VALID_SAMPLE, name: 'A' }, 'name is "A", expected text'],
+    [{ ...VALID_SAMPLE, name: null }, 'name is null, expected text'],
+    [{ ...VALID_SAMPLE, pairs: undefined }, 'pairs is missing, expected a list of at most 2'],
+    [{ ...VALID_SAMPLE, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
+    [{ ...VALID_SAMPLE, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
+    [{ ...VALID_SAMPLE, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
+    [{ ...VALID_SAMPLE, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
+    [{ ...VALID_SAMPLE, other: 1 }, 'field other is unknown'],
   ])('rejects %j', (value, message) => {
-    expect(() => expectSample(value, 'it')).toThrow(new CorruptionError(message));
-    expect(tryValidate(expectSample, value)).toBeUndefined();
+    expect(() => validateSample(value, 'it')).toThrow(new CorruptionError(message));
+    expect(tryValidate(validateSample, value)).toBeUndefined();
   });
 
   test('can be derived from another validator', () => {

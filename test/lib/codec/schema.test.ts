@@ -39,7 +39,7 @@ const toHex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
 describe('natural()', () => {
   const codec = createCodec('number', natural());
 
-  test('takes as few bytes as it needs, up to the largest safe integer', () => {
+  test('encodes every value up to the largest safe integer in the fewest possible bytes', () => {
     for (let power = 0; power <= 53; power++) {
       for (const value of [2 ** power - 1, 2 ** power].filter(Number.isSafeInteger)) {
         const encoded = codec.encode(value);
@@ -69,6 +69,7 @@ describe('struct()', () => {
 
   test('records in the first byte which optional fields are present, and packs the `bit` fields into the last byte', () => {
     const allFields = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
+    // The expected bytes are the presence bits, the values 7, 8 and 'é' (with its length), and the packed `bit` fields.
     expect(toHex(codec.encode(allFields))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
     expect(codec.decode(codec.encode(allFields))).toStrictEqual(allFields);
     const requiredFields = { shown: true, number: 8, maybe: undefined, hidden: false };
@@ -92,7 +93,7 @@ describe('createCodec()', () => {
     expect(codec.encode([])).toHaveLength(4);
   });
 
-  test('encodeShared() produces the same bytes, and later calls do not change them', () => {
+  test('encodeShared() produces the same bytes as encode(), and later calls do not overwrite them', () => {
     const codec = createCodec('list', array(bytes()));
     const random = new Random('shared');
     const lists = Array.from({ length: 500 }, (_, i) =>
@@ -107,7 +108,7 @@ describe('createCodec()', () => {
     expect(numbersCodec.decode(numbersCodec.encodeShared([1, 2]))).toEqual([1, 2]);
   });
 
-  test('encodes a value while another is being encoded, and after an encoding has failed', () => {
+  test('can be called from inside another encode(), and still works after an encode() has thrown', () => {
     const inner = createCodec('inner', text(10));
     const outer = createCodec(
       'outer',
@@ -155,7 +156,7 @@ describe('the binary, Protobuf and JSON codecs', () => {
     leaf: [0, { mark: optional(presenceFlag) }],
     node: [7, { of: array(recursive((): Schema<Tree> => tree, 1, 9)) }],
   });
-  const everything = struct({
+  const schemaWithAllFieldKinds = struct({
     naturals: array(natural()),
     small: natural(5, 9),
     integer,
@@ -181,12 +182,12 @@ describe('the binary, Protobuf and JSON codecs', () => {
   });
 
   test('round-trip random values of a schema that uses every kind of field', () => {
-    const binary = createCodec('everything', everything);
-    const protobuf = createProtobufCodec(everything);
-    const json = createJsonCodec(everything);
+    const binary = createCodec('everything', schemaWithAllFieldKinds);
+    const protobuf = createProtobufCodec(schemaWithAllFieldKinds);
+    const json = createJsonCodec(schemaWithAllFieldKinds);
     const random = new Random('everything');
     for (let i = 0; i < 500; i++) {
-      const value = generateValue(everything, random);
+      const value = generateValue(schemaWithAllFieldKinds, random);
       expect(binary.decode(binary.encode(value))).toEqual(value);
       expect(protobuf.decode(protobuf.encode(value))).toEqual(value);
       const decodedFromJson = json.fromJson(JSON.parse(JSON.stringify(json.toJson(value))));
