@@ -14,7 +14,7 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
   const random = new Random('crashes');
   const ledger = new Ledger();
   const clients = Array.from({ length: 8 }, () => cluster.client());
-  const writers = new Writers({ ledger, clients, seed: 'crashes', lanes: 4 });
+  const writers = new Writers({ ledger, clients, seed: 'crashes', concurrency: 4 });
   const startedMs = performance.now();
   let crashCount = 0;
   while (crashCount < crashesMin) {

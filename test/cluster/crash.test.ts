@@ -42,7 +42,7 @@ describe('ClusterNode.crash()', () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const ledger = new Ledger();
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', lanes: 4 });
+    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', concurrency: 4 });
     for (let round = 0; round < 2; round++) {
       await writers.waitForAcknowledgement();
       await sleep(50);

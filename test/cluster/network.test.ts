@@ -31,7 +31,7 @@ describe('ClusterNode.freeze()', () => {
   test('freezing the leader causes an election, and the old leader steps down when it thaws', async () => {
     const cluster = await getCluster();
     const ledger = new Ledger();
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
+    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', concurrency: 2 });
     await writers.waitForAcknowledgement();
     const oldLeader = await cluster.leader();
     const { term } = cluster.view();
@@ -150,7 +150,7 @@ describe('Cluster.link()', () => {
     const { term } = cluster.view();
     for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
     const ledger = new Ledger();
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'loss', lanes: 8 });
+    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'loss', concurrency: 8 });
     await sleep(1500);
     await writers.stop();
     const elections = cluster.view().term - term;
@@ -195,7 +195,7 @@ describe('Cluster.link()', () => {
     const startMs = performance.now();
     await client.set('a', '2');
     const elapsedMs = performance.now() - startMs;
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'slow', lanes: 16 });
+    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'slow', concurrency: 16 });
     await until('a hundred writes are acknowledged', () => ledger.totals.acknowledged > 100);
     await writers.stop();
     process.stdout.write(

@@ -8,11 +8,11 @@ import type { Action, Step } from '../../src/sim/linearizability/history.ts';
 import type { KeyGroup, Recorder } from './recorder.ts';
 
 /** The longest pause between two operations of a client. Without pauses, the clients would starve the nodes of CPU. */
-const THINK_MS_MAX = 8;
+const THINK_TIME_MS_MAX = 8;
 /** The pause after an operation that did not succeed. */
-const PAUSE_MS = 20;
-/** The share of compare-and-set operations that expect an absent key. */
-const CAS_ABSENT_SHARE = 0.2;
+const ERROR_BACKOFF_MS = 20;
+/** The probability that a compare-and-set expects the key to be absent. */
+const CAS_ABSENT_PROBABILITY = 0.2;
 
 /** The percentage of each kind of operation. The rest are scans. */
 const OPERATION_MIX: readonly (readonly ['get' | 'set' | 'cas' | 'delete', number])[] = [
@@ -28,7 +28,7 @@ export class HistoryClients {
   readonly #clients: readonly ClusterClient[];
   readonly #onAcknowledged: () => void;
   readonly #clientLoops: Promise<unknown>;
-  #processCount = 0;
+  #lastProcessId = 0;
   #isStopping = false;
 
   /** Starts the loops at once, and takes ownership of the clients. `onAcknowledged` is called after each successful write. */
@@ -56,10 +56,11 @@ export class HistoryClients {
   }
 
   async #runClientLoop(client: ClusterClient, random: Random): Promise<void> {
+    // As in Jepsen, a "process" is a logical client in the history, not an operating system process.
     let process = this.#allocateProcessId();
     let writeCount = 0;
     while (!this.#isStopping) {
-      const group = this.#recorder.choose(random);
+      const group = this.#recorder.chooseGroup(random);
       writeCount += 1;
       const requestedAction = generateAction(group, random, `${process}.${writeCount}`);
       const run = (): Promise<Action> => executeAndTrack(client, group, requestedAction);
@@ -73,13 +74,13 @@ export class HistoryClients {
       // A process in a history has only one operation in flight. An operation with an unknown outcome never finishes, so the
       // client continues as a new process.
       if (outcome === 'unknown') process = this.#allocateProcessId();
-      await sleep(outcome === 'ok' ? random.int(0, THINK_MS_MAX) : PAUSE_MS);
+      await sleep(outcome === 'ok' ? random.int(0, THINK_TIME_MS_MAX) : ERROR_BACKOFF_MS);
     }
   }
 
   #allocateProcessId(): number {
-    this.#processCount += 1;
-    return this.#processCount;
+    this.#lastProcessId += 1;
+    return this.#lastProcessId;
   }
 }
 
@@ -110,7 +111,7 @@ function generateAction(group: KeyGroup, random: Random, value: string): Action 
       case 'delete':
         return { kind, key, existed: undefined };
       case 'cas': {
-        const expected = random.chance(CAS_ABSENT_SHARE) ? undefined : group.lastValues.get(key);
+        const expected = random.chance(CAS_ABSENT_PROBABILITY) ? undefined : group.lastValues.get(key);
         return { kind, key, expected, value, swapped: undefined };
       }
       default:
@@ -124,7 +125,7 @@ function createScan(group: KeyGroup): Action {
   return { kind: 'txn', steps: group.keys.map((key) => ({ kind: 'get', key, value: undefined })) };
 }
 
-/** Runs an action, records the values that it observed in the group, and returns the action with its results. */
+/** Runs an action, updates `group.lastValues` with the values that it read or wrote, and returns the action with its results. */
 async function executeAndTrack(client: ClusterClient, group: KeyGroup, requestedAction: Action): Promise<Action> {
   const completedAction = await execute(client, group, requestedAction);
   const steps = completedAction.kind === 'txn' ? completedAction.steps : [completedAction];

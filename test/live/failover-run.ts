@@ -2,7 +2,7 @@
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
-import { type Percentiles, summarize } from './report.ts';
+import { type Percentiles, computePercentiles } from './report.ts';
 import { Writers, checkLedger } from './writers.ts';
 
 export interface FailoverOptions {
@@ -18,8 +18,8 @@ export interface FailoverResult {
   /** The time from the call of `crash()` to the next acknowledged write. */
   readonly failoverMs: Percentiles;
   /**
-   * The part of `failoverMs` that passes until the leader's thread has exited. It is reported separately because `terminate()` is
-   * not part of Raft.
+   * The part of `failoverMs` that is spent waiting for the leader's thread to exit. It is reported separately because it measures
+   * `Worker.terminate()`, not Raft.
    */
   readonly terminateMs: Percentiles;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
@@ -29,7 +29,7 @@ export interface FailoverResult {
 }
 
 /** The pause between two rounds, so that a round does not measure the effects of the previous one. */
-const PAUSE_MS = 500;
+const SETTLE_MS = 500;
 /** A node that is at most this many entries behind the leader counts as caught up. */
 const LAG_ENTRIES_MAX = 1000;
 const CATCH_UP_MS_MAX = 20_000;
@@ -46,12 +46,14 @@ export async function measureFailover(options: FailoverOptions, log: (line: stri
   try {
     await cluster.leader();
     const clients = [cluster.client()];
-    const writers = new Writers({ ledger, clients, seed: String(options.seed), lanes: options.inflight });
+    const writers = new Writers({ ledger, clients, seed: String(options.seed), concurrency: options.inflight });
     for (let round = 1; round <= options.rounds; round++) {
       const { failoverMs, terminateMs } = await crashLeader(cluster, writers);
       failoverTimesMs.push(failoverMs);
       terminateTimesMs.push(terminateMs);
-      log(`round ${round}: ${Math.round(failoverMs)} ms, of which terminating ${Math.round(terminateMs)} ms`);
+      log(
+        `round ${round}: ${Math.round(failoverMs)} ms, including ${Math.round(terminateMs)} ms for the thread to exit`,
+      );
       if (failoverMs > SLOW_FAILOVER_MS) for (const line of getRecentEvents()) log(`  ${line}`);
     }
     await writers.stop();
@@ -59,8 +61,8 @@ export async function measureFailover(options: FailoverOptions, log: (line: stri
     const violations = [...writers.violations, ...(await checkLedger(reader, ledger))];
     return {
       rounds: options.rounds,
-      failoverMs: summarize(failoverTimesMs),
-      terminateMs: summarize(terminateTimesMs),
+      failoverMs: computePercentiles(failoverTimesMs),
+      terminateMs: computePercentiles(terminateTimesMs),
       violations,
       acknowledged: ledger.totals.acknowledged,
     };
@@ -74,7 +76,7 @@ async function crashLeader(
   writers: Writers,
 ): Promise<{ readonly failoverMs: number; readonly terminateMs: number }> {
   await writers.waitForAcknowledgement();
-  await sleep(PAUSE_MS);
+  await sleep(SETTLE_MS);
   const leader = await cluster.leader();
   const startedMs = performance.now();
   await leader.crash();
@@ -94,15 +96,16 @@ async function waitForCatchUp(cluster: ClusterHandle, id: number): Promise<void>
     const { nodes, leader } = cluster.view();
     const nodeRaft = nodes[id - 1]?.status?.raft;
     const leaderRaft = nodes[leader - 1]?.status?.raft;
-    // The crashed thread's last status remains until the new thread reports. It has an older term.
-    const isFresh = nodeRaft !== undefined && nodeRaft.term === leaderRaft?.term;
-    if (isFresh && nodeRaft.applied > leaderRaft.applied - LAG_ENTRIES_MAX) return;
+    // The view shows the status from before the crash until the restarted node reports a new one. The old status can be
+    // recognized by its older term.
+    const isStatusCurrent = nodeRaft !== undefined && nodeRaft.term === leaderRaft?.term;
+    if (isStatusCurrent && nodeRaft.applied > leaderRaft.applied - LAG_ENTRIES_MAX) return;
     if (performance.now() > deadlineMs) throw new Error(`Node ${id} has not caught up within ${CATCH_UP_MS_MAX} ms`);
     await sleep(50);
   }
 }
 
-/** Records the latest events about roles, terms and threads, and returns a function that lists them as lines. */
+/** Records the latest elections, crashes and restarts (event levels 0 and 1). Returns a function that lists them as lines. */
 function trackRecentEvents(cluster: ClusterHandle): () => readonly string[] {
   let lines: string[] = [];
   cluster.onEvent(({ atMs, node, level, text }) => {

@@ -3,13 +3,13 @@ import { measureFailover } from './failover-run.ts';
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Crashes the leader of a running cluster under load and measures how long a client in the same process waits for
-its next acknowledged write. Timeouts are the defaults. The targets, on an idle machine: p50 below 600 ms, p99 below
+its next acknowledged write. The nodes use the default timeouts. On an idle machine, p50 should be below 600 ms and p99 below
 1500 ms. Exit code 1 when an acknowledged write is lost.`;
 
 const args = readArguments('failover', DESCRIPTION, {
-  rounds: { help: 'how many crashes', value: '50' },
-  nodes: { help: 'nodes of the cluster', value: '3' },
-  inflight: { help: 'writes under way at any time', value: '64' },
+  rounds: { help: 'number of leader crashes', value: '50' },
+  nodes: { help: 'number of nodes', value: '3' },
+  inflight: { help: 'number of concurrent writes', value: '64' },
   seed: { help: 'seed of the election timeouts and the writers', value: '1' },
 });
 const settings = {

@@ -3,7 +3,10 @@ import { type Operation, formatOperation } from '../../src/sim/linearizability/h
 import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
 import type { KeyGroup } from './recorder.ts';
 
-/** The step limit of the first check. It is low because the check blocks the clients, which run in the same thread. */
+/**
+ * The limit on search steps in the first check of a group. It is low because the check blocks the clients, which run in the same
+ * thread.
+ */
 const QUICK_STEPS_MAX = 200_000;
 const DEFERRED_STEPS_MAX = 20_000_000;
 /** The maximum number of groups whose check is deferred to the end of the run. */
@@ -25,8 +28,8 @@ export class HistoryChecker {
   }
 
   /**
-   * Checks a complete group, and returns its violations. If the quick check reaches no verdict, the group is deferred to
-   * {@link HistoryChecker.checkDeferred}.
+   * Checks a group that has no operations in flight, and returns its violations. If the quick check reaches no verdict, the group
+   * is deferred to {@link HistoryChecker.checkDeferred}.
    */
   check(group: KeyGroup): readonly string[] {
     const verdict = checkHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
@@ -56,6 +59,6 @@ export class HistoryChecker {
     const lines = explanation.lines.map(
       ({ operation, text }, i) => `  #${i + 1} ${text}: ${formatOperation(operation)}`,
     );
-    return [[`${keys.join(', ')}: no order of operations explains: ${explanation.reason}`, ...lines].join('\n')];
+    return [[`${keys.join(', ')} not linearizable: ${explanation.reason}`, ...lines].join('\n')];
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Records the outcomes of writes, and checks reads against them. Each key belongs to one writer, which writes the numbers 1, 2,
- * 3… in order through one session. So the stored number only ever increases.
+ * Records the outcomes of writes, and checks reads against them. Each key belongs to one writer, which numbers its writes 1, 2,
+ * 3… and sends them in order through one session. A value contains the sequence number (`seq`) of its write, so the stored
+ * sequence number must never decrease.
  */
 import { assert, at } from '../../src/lib/assert.ts';
 
@@ -10,7 +11,7 @@ export type WriteOutcome = 'pending' | 'acknowledged' | 'unknown' | 'rejected';
 interface KeyHistory {
   /** The outcome of write n is at index n - 1. */
   readonly outcomes: WriteOutcome[];
-  /** The number of the last acknowledged write. A read that starts now must see that write, or a later one. */
+  /** The sequence number of the last acknowledged write. A read that starts now must see that write, or a later one. */
   lastAcknowledgedSeq: number;
 }
 
@@ -33,7 +34,7 @@ export class Ledger {
     return [...this.#histories.keys()];
   }
 
-  /** Records the start of the next write to `key`, and returns its number. */
+  /** Records the start of the next write to `key`, and returns its sequence number. */
   beginWrite(key: string): number {
     const history = this.#histories.get(key) ?? { outcomes: [], lastAcknowledgedSeq: 0 };
     this.#histories.set(key, history);
@@ -52,17 +53,17 @@ export class Ledger {
   }
 
   /**
-   * Returns the number of the last write if that write was acknowledged, so that the store certainly holds it. Otherwise returns
-   * undefined.
+   * Returns the sequence number of the last write to `key` if that write was acknowledged, in which case the store must hold its
+   * value. Otherwise returns undefined.
    */
-  getCertainSeq(key: string): number | undefined {
+  getLastSeqIfAcknowledged(key: string): number | undefined {
     const history = this.#histories.get(key);
     if (history === undefined || history.lastAcknowledgedSeq !== history.outcomes.length) return undefined;
     return history.lastAcknowledgedSeq;
   }
 
-  /** Returns the number of the oldest write that a read which starts now may see. */
-  getMinSeq(key: string): number {
+  /** Returns the lowest sequence number that a read may return if it starts now. */
+  getMinReadableSeq(key: string): number {
     return this.#histories.get(key)?.lastAcknowledgedSeq ?? 0;
   }
 
@@ -70,16 +71,16 @@ export class Ledger {
    * Checks that a read returned a value that the store may hold.
    *
    * @param value the value that was read, or undefined if the key was absent
-   * @param minSeq the result of {@link Ledger.getMinSeq} when the read started
+   * @param minSeq the result of {@link Ledger.getMinReadableSeq} when the read started
    * @returns a description of the violation, or undefined if the read is valid
    */
   checkRead(key: string, value: string | undefined, minSeq: number): string | undefined {
     const outcomes = this.#histories.get(key)?.outcomes ?? [];
-    if (value === undefined) return minSeq > 0 ? `${key} is absent, write ${minSeq} was acknowledged` : undefined;
+    if (value === undefined) return minSeq > 0 ? `${key} is absent, but write ${minSeq} was acknowledged` : undefined;
     const seq = parseSeq(key, value);
-    if (seq === undefined) return `${key} holds "${value.slice(0, 60)}", which nobody wrote there`;
-    if (seq < minSeq) return `${key} holds write ${seq}, write ${minSeq} was acknowledged`;
-    if (seq > outcomes.length) return `${key} holds write ${seq}, only ${outcomes.length} were tried`;
+    if (seq === undefined) return `${key} holds "${value.slice(0, 60)}", which was never written to that key`;
+    if (seq < minSeq) return `${key} holds write ${seq}, but write ${minSeq} was acknowledged`;
+    if (seq > outcomes.length) return `${key} holds write ${seq}, but only ${outcomes.length} writes were attempted`;
     if (at(outcomes, seq - 1) === 'rejected') return `${key} holds write ${seq}, which was rejected`;
     return undefined;
   }

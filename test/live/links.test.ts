@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import {
   type Link,
   listAllLinks,
-  listBridgeLinks,
+  listBridgePartitionLinks,
   listIncomingLinks,
   listLinksBetweenHalves,
   listIsolatingLinks,
@@ -19,12 +19,21 @@ describe('partitions of three nodes', () => {
     ['outgoing links', listOutgoingLinks(1, 3), ['1>0', '1>2']],
     ['incoming links', listIncomingLinks(1, 3), ['0>1', '2>1']],
     ['halves', listLinksBetweenHalves(new Set([0, 2]), 3), ['0>1', '1>0', '1>2', '2>1']],
-    ['bridge', listBridgeLinks(2, 3), ['0>1', '1>0']],
+    ['bridge', listBridgePartitionLinks(2, 3), ['0>1', '1>0']],
   ])('%s', (_, links, expected) => {
     expect(formatLinks(links)).toEqual(expected);
   });
 
   test('a bridge partition splits five nodes into two pairs that cannot reach each other', () => {
-    expect(formatLinks(listBridgeLinks(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
+    expect(formatLinks(listBridgePartitionLinks(2, 5))).toEqual([
+      '0>3',
+      '0>4',
+      '1>3',
+      '1>4',
+      '3>0',
+      '3>1',
+      '4>0',
+      '4>1',
+    ]);
   });
 });

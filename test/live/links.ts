@@ -33,7 +33,7 @@ export function listLinksBetweenHalves(half: ReadonlySet<number>, nodeCount: num
 }
 
 /** Returns the links to cut so that two halves cannot reach each other, while `node` stays connected to both. */
-export function listBridgeLinks(node: number, nodeCount: number): readonly Link[] {
+export function listBridgePartitionLinks(node: number, nodeCount: number): readonly Link[] {
   const others = Array.from({ length: nodeCount }, (_, i) => i).filter((i) => i !== node);
   const firstHalf = new Set(others.slice(0, others.length >> 1));
   return listLinksBetweenHalves(firstHalf, nodeCount).filter(({ from, to }) => from !== node && to !== node);

@@ -5,11 +5,11 @@
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
-import { type Percentiles, summarize } from './report.ts';
+import { type Percentiles, computePercentiles } from './report.ts';
 import { Writers, checkLedger } from './writers.ts';
 
 export interface MembersOptions {
-  /** How often the whole sequence of changes runs. */
+  /** The number of times that the whole sequence of changes runs. */
   readonly rounds: number;
   /** The initial number of nodes. The cluster grows by two. */
   readonly nodes: number;
@@ -25,13 +25,13 @@ export interface MeasuredChange {
   readonly what: string;
   /** The duration of the call that makes the change. */
   readonly tookMs: number;
-  /** The longest time without an acknowledged write, from a moment before the call to a moment after its end. */
+  /** The longest time without an acknowledged write, measured from `PAUSE_MS` before the change until `PAUSE_MS` after it. */
   readonly gapMs: number;
 }
 
 export interface MembersResult {
   readonly changes: readonly MeasuredChange[];
-  /** The gaps of all additions, removals, replacements and transfers. */
+  /** The percentiles of `MeasuredChange.gapMs` over all changes. */
   readonly gapMs: Percentiles;
   readonly tookMs: Percentiles;
   /** The minimum election timeout, which a gap should not exceed. */
@@ -66,7 +66,7 @@ export async function measureMemberChanges(
       ledger,
       clients,
       seed: String(seed),
-      lanes: Math.ceil(inflight / clients.length),
+      concurrency: Math.ceil(inflight / clients.length),
       onAcknowledged: () => gapTimer.recordWrite(),
     });
     await writers.waitForAcknowledgement();
@@ -83,8 +83,8 @@ export async function measureMemberChanges(
     const violations = [...writers.violations, ...(await checkLedger(reader, ledger))];
     return {
       changes,
-      gapMs: summarize(changes.map((change) => change.gapMs)),
-      tookMs: summarize(changes.map((change) => change.tookMs)),
+      gapMs: computePercentiles(changes.map((change) => change.gapMs)),
+      tookMs: computePercentiles(changes.map((change) => change.tookMs)),
       electionMs: ELECTION_MS,
       violations,
       acknowledged: ledger.totals.acknowledged,
@@ -119,7 +119,7 @@ function* generateSteps(cluster: ClusterHandle): IterableIterator<Step> {
   }
   for (const node of cluster.nodes)
     if (node.id !== cluster.view().leader)
-      yield { what: `hand leadership to n${node.id}`, run: () => cluster.transferLeader(node.id) };
+      yield { what: `transfer leadership to n${node.id}`, run: () => cluster.transferLeader(node.id) };
 }
 
 async function removeLeader(cluster: ClusterHandle): Promise<void> {

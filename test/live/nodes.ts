@@ -18,7 +18,7 @@ const STATUS_TIMEOUT_MS = 500;
 /** A process that has not exited after this time is killed. */
 const EXIT_TIMEOUT_MS = 5000;
 /** The number of output lines that are kept from a node's earlier processes. */
-const PAST_LINES_MAX = 100;
+const PREVIOUS_OUTPUT_LINES_MAX = 100;
 
 /** Nodes are numbered from 0. */
 export class NodeProcesses {
@@ -29,11 +29,12 @@ export class NodeProcesses {
   readonly #snapshotEntries: number;
   readonly #basePort: number;
   readonly #mesh: ProxyMesh;
-  /** An element is undefined while its node is down. */
-  readonly #children: (CliProcess | undefined)[] = [];
+  /** The current process of each node, or undefined while the node is down. */
+  readonly #processes: (CliProcess | undefined)[] = [];
   readonly #suspendedNodes: Set<number> = new Set();
   readonly #faultCounter = new FaultCounter();
-  readonly #pastLines: (readonly string[])[] = [];
+  /** For each node, the last lines that its earlier processes printed. */
+  readonly #previousOutputLines: (readonly string[])[] = [];
 
   private constructor(
     options: { readonly nodeCount: number; readonly directory: string; readonly snapshotEntries: number },
@@ -59,7 +60,7 @@ export class NodeProcesses {
     const mesh = await ProxyMesh.listen(ports, options.random);
     const nodes = new NodeProcesses(options, basePort, mesh);
     for (let i = 0; i < nodes.count; i++) nodes.#spawn(i);
-    await nodes.repair();
+    await nodes.repairAll();
     return nodes;
   }
 
@@ -75,14 +76,14 @@ export class NodeProcesses {
   /** The most recent events that the nodes have printed. */
   get outputLines(): readonly string[] {
     return Array.from({ length: this.count }, (_, i) => {
-      const lines = [...(this.#pastLines[i] ?? []), ...(this.#children[i]?.lines ?? [])];
+      const lines = [...(this.#previousOutputLines[i] ?? []), ...(this.#processes[i]?.lines ?? [])];
       return lines.map((line) => `node ${i + 1}: ${line}`);
     }).flat();
   }
 
   /** Sends SIGKILL, and resolves once the process has exited. */
   async kill(node: number): Promise<void> {
-    const child = this.#children[node];
+    const child = this.#processes[node];
     if (child === undefined) return;
     this.#faultCounter.add('kills');
     await this.#endProcess(node, child, 'SIGKILL');
@@ -90,7 +91,7 @@ export class NodeProcesses {
 
   /** Sends SIGTERM, and resolves once the process has exited. */
   async terminate(node: number): Promise<void> {
-    const child = this.#children[node];
+    const child = this.#processes[node];
     if (child === undefined) return;
     this.#faultCounter.add('quits');
     await this.#endProcess(node, child, 'SIGTERM');
@@ -98,7 +99,7 @@ export class NodeProcesses {
 
   /** Starts a node whose process has exited. Does not wait until the node listens. */
   start(node: number): void {
-    if (this.#children[node] !== undefined) return;
+    if (this.#processes[node] !== undefined) return;
     this.#faultCounter.add('restarts');
     this.#spawn(node);
   }
@@ -107,11 +108,11 @@ export class NodeProcesses {
   suspend(node: number): void {
     this.#faultCounter.add('stops');
     this.#suspendedNodes.add(node);
-    this.#children[node]?.child.kill('SIGSTOP');
+    this.#processes[node]?.child.kill('SIGSTOP');
   }
 
   resume(node: number): void {
-    if (this.#suspendedNodes.delete(node)) this.#children[node]?.child.kill('SIGCONT');
+    if (this.#suspendedNodes.delete(node)) this.#processes[node]?.child.kill('SIGCONT');
   }
 
   cut(links: readonly Link[], state: Exclude<LinkState, { readonly kind: 'open' }>): void {
@@ -130,22 +131,22 @@ export class NodeProcesses {
     this.#mesh.resetMidFrame(link);
   }
 
-  heal(): void {
+  healLinks(): void {
     this.#mesh.heal();
   }
 
   /** Heals every link, and resumes or restarts every node. Resolves when all nodes listen. */
-  async repair(): Promise<void> {
-    this.heal();
+  async repairAll(): Promise<void> {
+    this.healLinks();
     for (let i = 0; i < this.count; i++) {
       this.resume(i);
       this.start(i);
     }
     // A node prints its first line once it listens.
-    await Promise.all(this.#children.map(async (child) => await child?.waitForOutput(/\n/)));
+    await Promise.all(this.#processes.map(async (child) => await child?.waitForOutput(/\n/)));
   }
 
-  /** Finds the leader from the status of the nodes. Returns undefined if none of them leads. */
+  /** Asks all nodes for their status, and returns the leader with the highest term. Returns undefined if no node is leader. */
   async findLeader(): Promise<number | undefined> {
     const statuses = await Promise.all(this.endpoints.map(readStatus));
     const leaders = statuses.filter((status) => status?.role === 'leader');
@@ -157,7 +158,7 @@ export class NodeProcesses {
   async close(): Promise<void> {
     await this.#mesh.close();
     await Promise.all(
-      this.#children.map(async (child, i) => {
+      this.#processes.map(async (child, i) => {
         if (child === undefined) return;
         const timer = setTimeout(() => void child.stop('SIGKILL'), EXIT_TIMEOUT_MS);
         await this.#endProcess(i, child, 'SIGTERM');
@@ -169,9 +170,11 @@ export class NodeProcesses {
   async #endProcess(node: number, child: CliProcess, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
     this.#suspendedNodes.delete(node);
     await child.stop(signal);
-    if (this.#children[node] !== child) return;
-    this.#pastLines[node] = [...(this.#pastLines[node] ?? []), ...child.lines, signal].slice(-PAST_LINES_MAX);
-    this.#children[node] = undefined;
+    if (this.#processes[node] !== child) return;
+    this.#previousOutputLines[node] = [...(this.#previousOutputLines[node] ?? []), ...child.lines, signal].slice(
+      -PREVIOUS_OUTPUT_LINES_MAX,
+    );
+    this.#processes[node] = undefined;
   }
 
   #spawn(node: number): void {
@@ -183,7 +186,7 @@ export class NodeProcesses {
     args.push('--client-addr', at(this.endpoints, node), '--data', join(this.#directory, String(node + 1)));
     args.push('--snapshot-entries', String(this.#snapshotEntries));
     if (peers.length > 0) args.push('--peers', ...peers);
-    this.#children[node] = new CliProcess(args, {
+    this.#processes[node] = new CliProcess(args, {
       onUnexpectedExit: (reason) => this.unexpectedExits.push(`node ${node + 1} ${reason}`),
     });
   }

@@ -1,5 +1,5 @@
 /** Measures outages, which are periods without an acknowledged write while clients kept trying. */
-import { type Percentiles, summarize } from './report.ts';
+import { type Percentiles, computePercentiles } from './report.ts';
 
 /** Shorter periods are the ordinary wait between two writes on a busy machine. */
 const OUTAGE_MS_MIN = 250;
@@ -34,6 +34,6 @@ export class OutageTracker {
     const durationsMs = currentGapMs >= OUTAGE_MS_MIN ? [...this.#durationsMs, currentGapMs] : this.#durationsMs;
     const totalMs = durationsMs.reduce((sum, ms) => sum + ms, 0);
     const percent = (100 * totalMs) / Math.max(1, nowMs - this.#startedMs);
-    return { windowMs: summarize(durationsMs), percent: Number(percent.toFixed(1)) };
+    return { windowMs: computePercentiles(durationsMs), percent: Number(percent.toFixed(1)) };
   }
 }

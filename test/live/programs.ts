@@ -11,7 +11,7 @@ import { PATRONI } from './programs/patroni.ts';
 import { findMissingCommands } from './programs/program.ts';
 import { printProgress, readArguments } from './report.ts';
 
-const DESCRIPTION = `Runs programs that need etcd against a cluster of three processes, and kills the leader meanwhile. A program that is
+const DESCRIPTION = `Runs programs that need etcd against a cluster of three processes, and kills the leader while they run. A program that is
 not installed is skipped, with a hint on how to get it. Exit code 1 when a program has failed.`;
 
 const args = readArguments('programs', DESCRIPTION, {
@@ -21,7 +21,7 @@ for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
   if (!program.name.includes(args.text('only'))) continue;
   const missingCommands = findMissingCommands(program);
   if (missingCommands.length > 0) {
-    printProgress(`LEFT OUT  ${program.name}: there is no ${missingCommands.join(', ')} here (${program.installHint})`);
+    printProgress(`SKIPPED   ${program.name}: cannot find ${missingCommands.join(', ')} (${program.installHint})`);
     continue;
   }
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-programs-'));

@@ -1,4 +1,4 @@
-/** The proxy between two nodes reproduces the failure modes of a network. */
+/** Tests that the proxy between two nodes reproduces the failure modes of a network. */
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
@@ -95,13 +95,13 @@ test('LinkProxy forwards each response of the peer once, and none while the link
   link.setState(OPEN);
   respond('one ');
   await waitUntil(() => responses === 'one ');
-  link.setState({ kind: 'held' });
+  link.setState({ kind: 'stalled' });
   respond('two ');
   await waitBriefly();
   expect(responses).toBe('one ');
   link.setState(OPEN);
   await waitUntil(() => responses === 'one two ');
-  link.setState({ kind: 'lost' });
+  link.setState({ kind: 'dropping' });
   respond('three');
   await waitBriefly();
   link.setState(OPEN);
@@ -109,14 +109,15 @@ test('LinkProxy forwards each response of the peer once, and none while the link
   expect(responses).toBe('one two ');
 });
 
-test('LinkProxy leaks no socket, however soon a connection is reset after the caller has ended it', async () => {
+test('LinkProxy leaks no socket when a connection is reset just after the caller has ended it', async () => {
   const { peer, link, dial } = await setUpLink();
   const socketCountBefore = countOpenSockets();
+  // Vary the number of event loop turns between the end and the reset, so that the reset hits each stage of the shutdown.
   for (let turnCount = 0; turnCount < 30; turnCount++) {
     const caller = await dial();
     caller.end('all');
     for (let turn = 0; turn < turnCount; turn++) await new Promise((resolve) => setImmediate(resolve));
-    link.setState({ kind: 'lost' });
+    link.setState({ kind: 'dropping' });
     link.setState(OPEN);
   }
   await waitUntil(() => link.connectionCount === 0 && peer.connections.every(({ isClosed }) => isClosed));
@@ -124,12 +125,12 @@ test('LinkProxy leaks no socket, however soon a connection is reset after the ca
   await waitUntil(() => countOpenSockets() <= socketCountBefore);
 });
 
-test('LinkProxy delivers nothing in the state `held`, and everything afterwards', async () => {
+test('LinkProxy delivers nothing in the state `stalled`, and delivers everything when the link reopens', async () => {
   const { peer, link, dial } = await setUpLink();
   const caller = await dial();
   caller.write('before ');
   await waitUntil(() => peer.texts[0] === 'before ');
-  link.setState({ kind: 'held' });
+  link.setState({ kind: 'stalled' });
   caller.write('during ');
   caller.end();
   await waitBriefly();
@@ -140,15 +141,15 @@ test('LinkProxy delivers nothing in the state `held`, and everything afterwards'
   expect(peer.texts).toEqual(['before during ']);
 });
 
-test('LinkProxy silently drops data in the state `lost`, and resets old and new connections when it reopens', async () => {
+test('LinkProxy silently drops data in the state `dropping`, and resets old and new connections when the link reopens', async () => {
   const { peer, link, dial } = await setUpLink();
   const oldCaller = await dial();
   oldCaller.write('before');
   await waitUntil(() => peer.texts[0] === 'before');
-  link.setState({ kind: 'lost' });
+  link.setState({ kind: 'dropping' });
   oldCaller.write('during');
   const newCaller = await dial();
-  newCaller.write('unheard');
+  newCaller.write('dropped');
   // The peer closes its socket, and the caller is not notified.
   peer.connections[0]?.socket.destroy();
   await waitBriefly();
@@ -162,7 +163,7 @@ test('LinkProxy silently drops data in the state `lost`, and resets old and new 
   await waitUntil(() => peer.texts[1] === 'after');
 });
 
-test('LinkProxy with a delay delivers late, in chunks and in order', async () => {
+test('LinkProxy delays the data and keeps its order when the link has a delay', async () => {
   const { peer, link, dial } = await setUpLink();
   link.setState({ kind: 'open', delayMs: 80 });
   const caller = await dial();
@@ -188,12 +189,12 @@ test('LinkProxy.resetMidFrame() forwards at most half of the next chunk, and res
 test('LinkProxy disconnects the caller if no peer listens', async () => {
   const { link, dial } = await setUpLink();
   await link.close();
-  const deadEndLink = await LinkProxy.listen(link.port, new Random('link'));
-  onTestFinished(() => deadEndLink.close());
-  const socket = connect({ host: HOST, port: deadEndLink.port });
+  const linkWithoutPeer = await LinkProxy.listen(link.port, new Random('link'));
+  onTestFinished(() => linkWithoutPeer.close());
+  const socket = connect({ host: HOST, port: linkWithoutPeer.port });
   socket.on('error', () => undefined);
   socket.resume();
   await waitUntil(() => socket.destroyed);
-  await waitUntil(() => deadEndLink.connectionCount === 0);
+  await waitUntil(() => linkWithoutPeer.connectionCount === 0);
   await expect(dial()).rejects.toThrow('ECONNREFUSED');
 });

@@ -14,14 +14,14 @@ const DELAYED_BYTES_MAX = 4 * 1024 * 1024;
  * The behavior of a link.
  * - `open` forwards everything in order. With a delay, each chunk is split in two, and each part takes 0.5 to 1.5 times the
  *   delay.
- * - `held` forwards nothing and loses nothing. The data arrives when the link opens, as in a short outage that TCP survives.
- * - `lost` discards everything. Neither end is notified, even if the other one dies. When the link opens, its connections are
+ * - `stalled` holds back all data. The data arrives when the link opens, as in a short outage that TCP survives.
+ * - `dropping` discards everything. Neither end is notified, even if the other dies. When the link opens, its connections are
  *   reset, as in a long outage that TCP does not survive.
  */
 export type LinkState =
   | { readonly kind: 'open'; readonly delayMs: number }
-  | { readonly kind: 'held' }
-  | { readonly kind: 'lost' };
+  | { readonly kind: 'stalled' }
+  | { readonly kind: 'dropping' };
 
 export const OPEN: LinkState = { kind: 'open', delayMs: 0 };
 
@@ -30,7 +30,7 @@ export class LinkProxy {
   readonly #upstreamPort: number;
   readonly #random: Random;
   readonly #server: Server;
-  readonly #pipes: Set<Pipe> = new Set();
+  readonly #connections: Set<ProxiedConnection> = new Set();
   #state: LinkState = OPEN;
   #port = 0;
 
@@ -60,35 +60,37 @@ export class LinkProxy {
   }
 
   get connectionCount(): number {
-    return this.#pipes.size;
+    return this.#connections.size;
   }
 
   /** Changes the state of the link, for current and future connections. */
   setState(state: LinkState): void {
-    const wasLost = this.#state.kind === 'lost';
+    const wasDropping = this.#state.kind === 'dropping';
     this.#state = state;
-    for (const pipe of this.#pipes) {
+    for (const connection of this.#connections) {
       // The stream has lost data, so the connection cannot continue.
-      if (wasLost && state.kind !== 'lost') pipe.reset();
-      else pipe.setState(state);
+      if (wasDropping && state.kind !== 'dropping') connection.reset();
+      else connection.setState(state);
     }
   }
 
   /** Resets every connection in the middle of the next chunk that passes, or at once if the link is cut. */
   resetMidFrame(): void {
-    for (const pipe of this.#pipes) pipe.resetMidFrame();
+    for (const connection of this.#connections) connection.resetMidFrame();
   }
 
   /** Resets every connection and stops listening. */
   async close(): Promise<void> {
-    for (const pipe of this.#pipes) pipe.reset();
+    for (const connection of this.#connections) connection.reset();
     await new Promise<void>((resolve) => void this.#server.close(() => resolve()));
   }
 
   #accept(socket: Socket): void {
     const options = { caller: socket, upstreamPort: this.#upstreamPort, random: this.#random };
-    const pipe: Pipe = new Pipe(options, this.#state, () => this.#pipes.delete(pipe));
-    this.#pipes.add(pipe);
+    const connection: ProxiedConnection = new ProxiedConnection(options, this.#state, () =>
+      this.#connections.delete(connection),
+    );
+    this.#connections.add(connection);
   }
 }
 
@@ -98,7 +100,7 @@ interface DelayedChunk {
 }
 
 /** One connection through a proxy. It dials the peer once the link is open. */
-class Pipe {
+class ProxiedConnection {
   readonly #caller: Socket;
   readonly #upstreamPort: number;
   readonly #random: Random;
@@ -110,8 +112,11 @@ class Pipe {
   #timer: NodeJS.Timeout | undefined;
   #hasCallerEnded = false;
   /** Whether one end has closed. The other end is reset as soon as the link is open. */
-  #isBroken = false;
-  /** The progress of `resetMidFrame()`: not requested, waiting for the next chunk, or half of that chunk has been written. */
+  #hasEitherEndClosed = false;
+  /**
+   * The progress of `resetMidFrame()`. It is `requested` while it waits for the next chunk, and `started` once half of that chunk
+   * has been written.
+   */
   #midFrameReset: 'none' | 'requested' | 'started' = 'none';
   #isClosed = false;
 
@@ -127,7 +132,7 @@ class Pipe {
     this.#state = state;
     this.#caller.setNoDelay(true);
     this.#caller.on('data', (chunk) => this.#enqueue(chunk));
-    for (const event of ['error', 'close']) this.#caller.on(event, () => this.#markBroken());
+    for (const event of ['error', 'close']) this.#caller.on(event, () => this.#handleSocketClosed());
     this.#caller.on('end', () => {
       this.#hasCallerEnded = true;
       this.#flush();
@@ -142,11 +147,11 @@ class Pipe {
     this.#upstream?.unpipe(this.#caller);
     if (state.kind !== 'open') {
       clearTimeout(this.#timer);
-      if (state.kind === 'held') this.#caller.pause();
+      if (state.kind === 'stalled') this.#caller.pause();
       else this.#discardData();
       return;
     }
-    if (this.#isBroken) {
+    if (this.#hasEitherEndClosed) {
       this.reset();
       return;
     }
@@ -175,7 +180,7 @@ class Pipe {
     const upstream = connect({ host: HOST, port: this.#upstreamPort, noDelay: true });
     this.#upstream = upstream;
     upstream.on('drain', () => this.#flush());
-    for (const event of ['error', 'end', 'close']) upstream.on(event, () => this.#markBroken());
+    for (const event of ['error', 'end', 'close']) upstream.on(event, () => this.#handleSocketClosed());
     return upstream;
   }
 
@@ -186,13 +191,13 @@ class Pipe {
     this.#upstream?.resume();
   }
 
-  #markBroken(): void {
-    this.#isBroken = true;
+  #handleSocketClosed(): void {
+    this.#hasEitherEndClosed = true;
     if (this.#state.kind === 'open') this.reset();
   }
 
   #enqueue(chunk: Uint8Array): void {
-    if (this.#isClosed || this.#state.kind === 'lost') return;
+    if (this.#isClosed || this.#state.kind === 'dropping') return;
     const delayMs = this.#state.kind === 'open' ? this.#state.delayMs : 0;
     // The chunk is split at a random offset, to test that the receiver handles frames that arrive in pieces.
     const splitOffset = delayMs === 0 ? 0 : this.#random.int(0, chunk.length);

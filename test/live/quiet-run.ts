@@ -1,4 +1,4 @@
-/** Counts elections where there should be none: while the cluster is idle, at full load, and while followers are paused. */
+/** Counts elections where there should be none: while the cluster is idle, at full load, and while followers are frozen. */
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -23,7 +23,9 @@ export interface PhaseResult {
   readonly seconds: number;
   /** The number of new terms. It must be 0. */
   readonly elections: number;
-  /** The number of times that a follower asked for pre-votes. That is harmless, but should not happen. */
+  /**
+   * The number of times that a follower started a pre-vote. A failed pre-vote is harmless, but shows that a follower timed out.
+   */
   readonly candidacies: number;
   /** The number of writes that were acknowledged. */
   readonly acknowledged: number;
@@ -39,7 +41,7 @@ export interface QuietResult {
 }
 
 const FREEZE_MS = 1000;
-const STALL_PROBE_MS = 10;
+const PROBE_INTERVAL_MS = 10;
 /** The number of writes in flight during the phase in which followers freeze. */
 const LIGHT_LOAD_WRITES = 16;
 
@@ -57,7 +59,7 @@ export async function countElections(options: QuietOptions, log: (line: string) 
             ledger,
             clients: [cluster.client()],
             seed: `${options.seed}/${name}`,
-            lanes: inflight,
+            concurrency: inflight,
           });
     const phase = await measurePhase({ cluster, ledger, name, seconds: options.seconds / 3, shouldFreeze }, log);
     await writers?.stop();
@@ -96,8 +98,8 @@ async function measurePhase(
     if (kind === 'role' && text.includes('follower ⇒ pre-vote')) candidacies += 1;
     events.push(`${Math.round(atMs)} ms n${node} ${text}`);
   });
-  const stopWatchingStalls = watchStalls();
-  const stopWatchingSyncs = await watchSyncs();
+  const stopMeasuringStalls = measureEventLoopStalls();
+  const stopMeasuringSyncs = await measureDiskSyncs();
   const deadlineMs = performance.now() + seconds * 1000;
   for (let round = 0; performance.now() < deadlineMs; round++) {
     await (phase.shouldFreeze ? freezeFollower(cluster, round) : sleep(200));
@@ -109,11 +111,11 @@ async function measurePhase(
     elections: cluster.view().term - initial.term,
     candidacies,
     acknowledged: ledger.totals.acknowledged - initial.acknowledged,
-    stallMsMax: stopWatchingStalls(),
-    syncMsMax: await stopWatchingSyncs(),
+    stallMsMax: stopMeasuringStalls(),
+    syncMsMax: await stopMeasuringSyncs(),
   };
   log(
-    `${name}: ${result.elections} elections, ${candidacies} candidacies in ${result.seconds} s, ` +
+    `${name}: ${result.elections} elections, ${candidacies} pre-votes in ${result.seconds} s, ` +
       `${result.acknowledged} writes acknowledged, longest stall of this thread ${result.stallMsMax} ms, ` +
       `longest sync ${result.syncMsMax} ms`,
   );
@@ -133,22 +135,22 @@ async function freezeFollower(cluster: ClusterHandle, round: number): Promise<vo
 }
 
 /** Measures event loop stalls. The returned function stops measuring and gives the longest stall. */
-function watchStalls(): () => number {
+function measureEventLoopStalls(): () => number {
   let lastMs = performance.now();
   let longestMs = 0;
   const timer = setInterval(() => {
     const nowMs = performance.now();
-    longestMs = Math.max(longestMs, nowMs - lastMs - STALL_PROBE_MS);
+    longestMs = Math.max(longestMs, nowMs - lastMs - PROBE_INTERVAL_MS);
     lastMs = nowMs;
-  }, STALL_PROBE_MS);
+  }, PROBE_INTERVAL_MS);
   return () => {
     clearInterval(timer);
     return Math.round(longestMs);
   };
 }
 
-/** Syncs a small file repeatedly. The returned function stops that and gives the duration of the slowest sync. */
-async function watchSyncs(): Promise<() => Promise<number>> {
+/** Syncs a small file in a loop. The returned function stops the loop and returns the duration of the slowest sync. */
+async function measureDiskSyncs(): Promise<() => Promise<number>> {
   const dir = await mkdtemp(join(tmpdir(), 'oxide-kv-sync-'));
   const file = await open(join(dir, 'probe'), 'w');
   let longestMs = 0;
@@ -159,7 +161,7 @@ async function watchSyncs(): Promise<() => Promise<number>> {
       await file.write('x');
       await file.datasync();
       longestMs = Math.max(longestMs, performance.now() - startMs);
-      await sleep(STALL_PROBE_MS);
+      await sleep(PROBE_INTERVAL_MS);
     }
   })();
   return async () => {

@@ -2,8 +2,8 @@
 import { countElections } from './quiet-run.ts';
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 
-const DESCRIPTION = `Counts elections while nothing is wrong: a third of the time idle, a third at full load, a third with followers that
-freeze for a second. There must be none. Exit code 1 when there was one, or when an acknowledged write is lost.`;
+const DESCRIPTION = `Counts elections while the leader is healthy, in three phases of equal length: idle, at full load, and with followers that
+freeze for a second. Exit code 1 when an election takes place, or when an acknowledged write is lost.`;
 
 const args = readArguments('quiet', DESCRIPTION, {
   seconds: { help: 'total duration of all phases', value: '120' },
@@ -19,5 +19,5 @@ const settings = {
 };
 const result = await countElections(settings, printProgress);
 printResult({ machine: describeMachine(), settings, ...result }, args.json);
-const isQuiet = result.phases.every((phase) => phase.elections === 0);
-process.exitCode = isQuiet && result.violations.length === 0 ? 0 : 1;
+const hadNoElections = result.phases.every((phase) => phase.elections === 0);
+process.exitCode = hadNoElections && result.violations.length === 0 ? 0 : 1;

@@ -1,7 +1,7 @@
 /**
- * Records the history of a torture run by groups of keys. A group stays in memory until it is checked, and is also written to a
- * file for external checkers. Each group is retired after a few hundred operations, because the checker's work grows with the
- * number of operations on one key.
+ * Records the history of a torture run, split into independent groups of keys. A group's operations stay in memory until they are
+ * checked, and are also written to a file for external checkers. The checker's work grows with the number of operations on one
+ * key, so after a few hundred operations a group is retired: clients stop using it, and a new group takes its place.
  */
 import { type WriteStream, createWriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -59,7 +59,7 @@ export class Recorder {
   }
 
   /** Chooses a group to work on. The caller must begin an operation on it at once. */
-  choose(random: Random): KeyGroup {
+  chooseGroup(random: Random): KeyGroup {
     const index = random.int(0, this.#activeGroups.length - 1);
     const group = at(this.#activeGroups, index);
     if (group.startedCount < OPERATIONS_PER_GROUP) return group;
@@ -71,8 +71,8 @@ export class Recorder {
   }
 
   /**
-   * Runs an operation and records its outcome. `operation.run` resolves with the action and its results, or rejects with an error
-   * that `operation.classifyError` can classify. If it rejects, `operation.requestedAction` is recorded instead.
+   * Runs an operation and records its outcome. If `run` resolves, the action that it returns is recorded, including its results.
+   * If `run` rejects, `requestedAction` is recorded with the outcome that `classifyError` returns.
    */
   async record(
     group: KeyGroup,

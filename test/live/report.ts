@@ -1,4 +1,7 @@
-/** Argument parsing and output for the live tools: machine details, progress, percentiles, and results as text or JSON. */
+/**
+ * Argument parsing and output for the tools in this directory: machine details, progress, percentiles, and results as text or
+ * JSON.
+ */
 import { cpus, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
 
@@ -10,7 +13,7 @@ export interface Percentiles {
 }
 
 /** Computes nearest-rank percentiles, rounded to whole units. They are zero if there are no values. */
-export function summarize(values: readonly number[]): Percentiles {
+export function computePercentiles(values: readonly number[]): Percentiles {
   const sorted = values.toSorted((a, b) => a - b);
   const getPercentile = (fraction: number): number => Math.round(sorted[Math.ceil(fraction * sorted.length) - 1] ?? 0);
   return { count: sorted.length, p50: getPercentile(0.5), p99: getPercentile(0.99), max: getPercentile(1) };
@@ -64,7 +67,7 @@ export function readArguments<Name extends string>(
   readonly json: boolean;
   readonly text: (name: Name) => string;
   readonly number: (name: Name) => number;
-  /** Works like `number`, but also accepts fractions. */
+  /** Parses a number that may have a fraction, whereas `number` accepts only integers. */
   readonly decimal: (name: Name) => number;
 } {
   const config = new Map<string, { readonly type: 'string'; readonly default: string }>();

@@ -40,7 +40,7 @@ test('appendResult() adds one line per run, and computeTotals() sums the torture
   ]);
 });
 
-test('the totals keep commits apart, and readResults() rejects a line that is not an object', () => {
+test('computeTotals() sums each commit separately, and readResults() rejects a line that is not an object', () => {
   const path = createResultsPath();
   writeFileSync(path, '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n');
   expect(computeTotals(readResults(path)).map(({ commit: name, hours }) => [name, hours])).toEqual([

@@ -1,5 +1,6 @@
 /**
- * The results file has one line of JSON for each run, from which totals are computed. All published numbers come from this file.
+ * Reads and writes the results file, which has one line of JSON for each run of a tool, and computes totals from it. Published
+ * torture results are taken from this file.
  */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
@@ -80,27 +81,27 @@ export function computeTotals(results: readonly ResultLine[]): readonly CommitTo
       undecided: 0,
       violations: 0,
     };
-    const damage = asFields(result['damage']);
+    const damage = toObjectOrEmpty(result['damage']);
     const violations = result['violations'];
     sums.set(commitId, {
       commit: commitId,
       runs: sum.runs + 1,
-      hours: sum.hours + asNumber(result['seconds']) / 3600,
-      kills: sum.kills + asNumber(damage['kills']),
-      stops: sum.stops + asNumber(damage['stops']),
-      partitions: sum.partitions + asNumber(damage['partitions']),
-      checked: sum.checked + asNumber(result['checked']),
-      undecided: sum.undecided + asNumber(result['undecided']),
+      hours: sum.hours + toNumberOrZero(result['seconds']) / 3600,
+      kills: sum.kills + toNumberOrZero(damage['kills']),
+      stops: sum.stops + toNumberOrZero(damage['stops']),
+      partitions: sum.partitions + toNumberOrZero(damage['partitions']),
+      checked: sum.checked + toNumberOrZero(result['checked']),
+      undecided: sum.undecided + toNumberOrZero(result['undecided']),
       violations: sum.violations + (Array.isArray(violations) ? violations.length : 0),
     });
   }
   return [...sums.values()].map((sum) => ({ ...sum, hours: Number(sum.hours.toFixed(3)) }));
 }
 
-function asFields(value: unknown): ResultLine {
+function toObjectOrEmpty(value: unknown): ResultLine {
   return typeof value === 'object' && value !== null ? { ...value } : {};
 }
 
-function asNumber(value: unknown): number {
+function toNumberOrZero(value: unknown): number {
   return typeof value === 'number' ? value : 0;
 }

@@ -7,9 +7,9 @@ import { at } from '../../src/lib/assert.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { describeMachine, printResult, readArguments } from './report.ts';
 
-const DESCRIPTION = `Clients transfer money, increment counters and swap on-call shifts across clusters whose nodes crash, while other clients die in the
-middle of their transactions. Money must be conserved, two counters that are incremented together must be equal, no increment may apply twice, somebody
-must always be on duty, and three sweeps must remove all leftover transaction records. Exit code 1 if a check fails.`;
+const DESCRIPTION = `Runs cross-shard transactions that transfer money, increment counters and swap on-call shifts, while nodes and clients crash.
+Money must be conserved, and somebody must always be on duty. Two counters that are incremented together must stay equal, and no
+increment may apply twice. At the end, sweep() must remove the records of all abandoned transactions. Exit code 1 if a check fails.`;
 
 const args = readArguments('shards', DESCRIPTION, {
   seconds: { help: 'duration of the run', value: '120' },
@@ -17,7 +17,7 @@ const args = readArguments('shards', DESCRIPTION, {
 });
 const ACCOUNT_COUNT = 12;
 const ON_CALL_PAIR_COUNT = 4;
-const DEATH_CHANCE = 0.01;
+const CLIENT_CRASH_PROBABILITY = 0.01;
 const TIMEOUT_MS = 3000;
 
 const endMs = performance.now() + 1000 * args.number('seconds');
@@ -31,22 +31,22 @@ function createClients(): readonly StoreClient[] {
   return checkStoreClients(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
 }
 
-/** Creates a client that dies at a random request, after which it sends and receives nothing. */
-function createDyingClient(): ClusterClient {
-  let isDead = false;
+/** Creates a client that simulates a crash at a random request. From then on, it sends and receives nothing. */
+function createCrashingClient(): ClusterClient {
+  let hasCrashed = false;
   const clients = createClients();
-  const sendUnlessDead = async <T>(send: () => Promise<T>): Promise<T> => {
-    if (!isDead && Math.random() < DEATH_CHANCE) {
-      isDead = true;
+  const sendUnlessCrashed = async <T>(send: () => Promise<T>): Promise<T> => {
+    if (!hasCrashed && Math.random() < CLIENT_CRASH_PROBABILITY) {
+      hasCrashed = true;
       countEvent('deaths');
     }
-    const response = isDead ? undefined : await send();
-    return response === undefined || isDead ? new Promise<T>(() => {}) : response;
+    const response = hasCrashed ? undefined : await send();
+    return response === undefined || hasCrashed ? new Promise<T>(() => {}) : response;
   };
   for (const client of clients) {
     const [executeOperation, query] = [client.executeOperation.bind(client), client.query.bind(client)];
-    client.executeOperation = (operation) => sendUnlessDead(() => executeOperation(operation));
-    client.query = (request, options) => sendUnlessDead(() => query(request, options));
+    client.executeOperation = (operation) => sendUnlessCrashed(() => executeOperation(operation));
+    client.query = (request, options) => sendUnlessCrashed(() => query(request, options));
   }
   return new ShardedClient(clients);
 }
@@ -123,8 +123,8 @@ const crashAndRestartNode = async (): Promise<void> => {
   await node.restart();
 };
 
-const runDyingClient = async (): Promise<void> => {
-  const work = repeatUntilEnd(createTransferTask(createDyingClient()));
+const runCrashingClient = async (): Promise<void> => {
+  const work = repeatUntilEnd(createTransferTask(createCrashingClient()));
   await Promise.race([work, sleep(500 + randomInt(1000))]);
 };
 
@@ -144,31 +144,34 @@ await Promise.all(
     createShiftTask(getStore(5), 'b', 'a'),
     createAuditTask(getStore(0)),
     crashAndRestartNode,
-    runDyingClient,
-    runDyingClient,
+    runCrashingClient,
+    runCrashingClient,
   ].map(repeatUntilEnd),
 );
 
 await createAuditTask(getStore(0))();
 const counted = Number(await getStore(0).getText('count/left'));
 await Promise.all(stores.slice(1).map((each) => each.close()));
-// Requests that dead clients have already sent may still arrive, so wait until they have timed out.
+// Requests that crashed clients have already sent may still arrive, so wait until they have timed out.
 await sleep(TIMEOUT_MS);
 for (let i = 0; i < 3; i++) await getStore(0).sweep();
 await getStore(0).close();
-/** Internal keys begin with a NUL byte. After the sweeps, only those with the prefix "\0shard\0" may remain. */
+/**
+ * Internal keys begin with a NUL byte. After the sweeps, no transaction records may remain, only the permanent keys that mark a
+ * cluster as a shard (`SHARD_MARK_PREFIX`).
+ */
 const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
 const leftOver = scanResults
   .flat()
   .filter(({ key }) => !key.toString('latin1').startsWith('\0shard\0'))
   .map(({ key, value }) => `${JSON.stringify(key.toString('latin1'))} ${value.toString('latin1')}`);
-const [certainCount = 0, uncertainCount = 0] = [counts.get('counted'), counts.get('perhaps counted')];
+const [acknowledgedIncrements = 0, unknownIncrements = 0] = [counts.get('counted'), counts.get('perhaps counted')];
 const isRight =
   !counts.has('WRONG AUDIT') &&
   !counts.has('NOBODY ON DUTY') &&
   leftOver.length === 0 &&
-  counted >= certainCount &&
-  counted <= certainCount + uncertainCount;
+  counted >= acknowledgedIncrements &&
+  counted <= acknowledgedIncrements + unknownIncrements;
 printResult({ machine: describeMachine(), ...Object.fromEntries(counts), counted, leftOver, isRight }, args.json);
 await Promise.all(clusters.map((cluster) => cluster.stop()));
 process.exit(isRight ? 0 : 1);

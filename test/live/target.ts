@@ -1,4 +1,4 @@
-/** The interface of a store under a torture run, which injects faults into it and repairs it. */
+/** The interface through which a torture run starts the store under test, injects faults into it and repairs it. */
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { Random } from '../../src/lib/random.ts';
 
@@ -29,7 +29,7 @@ export class FaultCounter {
 }
 
 /** Waits for `ms`, or less if the run is ending. */
-export type Pause = (ms: number) => Promise<void>;
+export type InterruptibleSleep = (ms: number) => Promise<void>;
 
 export interface TortureTarget {
   readonly faultCounts: FaultCounts;
@@ -40,7 +40,7 @@ export interface TortureTarget {
   /** Creates a client that fails over between nodes. `firstNode` is the node that it tries first, numbered from 0. */
   createClient(timeoutMs: number, firstNode?: number): Promise<ClusterClient>;
   /** Injects one fault and repairs it. Resolves with a short description of the fault once everything runs again. */
-  injectFault(random: Random, pause: Pause): Promise<string>;
+  injectFault(random: Random, pause: InterruptibleSleep): Promise<string>;
   /** Creates a client that uses only the given node, numbered from 0, even while that node is partitioned. */
   connectToNode(node: number, timeoutMs: number): Promise<ClusterClient>;
   /** Returns the store's recent events, if it reports any. */

@@ -1,4 +1,7 @@
-/** The three targets of a torture run: the whole cluster in one process, one process per node, and one thread per node. */
+/**
+ * The three ways to run the cluster under test: in one child process, in one child process per node, or in threads of this
+ * process.
+ */
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -7,16 +10,19 @@ import { Random } from '../../src/lib/random.ts';
 import { CliProcess } from '../cli/processes.ts';
 import { connectWithRetries } from '../support/connect.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { runRandomAttack } from './nemesis.ts';
+import { runRandomFaultScenario } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
-import { type FaultCounts, FaultCounter, type Pause, type TortureTarget } from './target.ts';
+import { type FaultCounts, FaultCounter, type InterruptibleSleep, type TortureTarget } from './target.ts';
 
 const HOST = '127.0.0.1';
 const FREEZE_MS_MAX = 1500;
-const DOWN_MS_MAX = 1000;
+const DOWNTIME_MS_MAX = 1000;
 const EVENTS_MAX = 200;
 
-/** `process` runs the whole cluster in one process, `processes` one process per node, and `threads` one thread per node. */
+/**
+ * `process` runs `oxide-kv serve` in one child process. `processes` runs one `oxide-kv node` child process per node. `threads`
+ * runs the nodes in threads of this process.
+ */
 export type TargetMode = 'process' | 'processes' | 'threads';
 
 export interface TargetOptions {
@@ -32,9 +38,9 @@ export interface TargetOptions {
 export function createTarget(mode: TargetMode, options: TargetOptions): TortureTarget {
   switch (mode) {
     case 'process':
-      return new ServeTarget(options);
+      return new SingleProcessTarget(options);
     case 'processes':
-      return new NodesTarget(options);
+      return new ProcessPerNodeTarget(options);
     case 'threads':
       return new ThreadsTarget(options);
     default:
@@ -43,7 +49,7 @@ export function createTarget(mode: TargetMode, options: TargetOptions): TortureT
 }
 
 /** Runs `oxide-kv serve`, and kills the whole process. */
-class ServeTarget implements TortureTarget {
+class SingleProcessTarget implements TortureTarget {
   readonly unexpectedExits: string[] = [];
   readonly #options: TargetOptions;
   readonly #faultCounter = new FaultCounter();
@@ -103,7 +109,7 @@ class ServeTarget implements TortureTarget {
 }
 
 /** Runs one `oxide-kv node` per node, and injects the faults of nemesis.ts. */
-class NodesTarget implements TortureTarget {
+class ProcessPerNodeTarget implements TortureTarget {
   readonly #options: TargetOptions;
   #nodes: NodeProcesses | undefined;
 
@@ -128,9 +134,9 @@ class NodesTarget implements TortureTarget {
     return connectWithRetries(rotate(this.#getNodes().endpoints, firstNode), { timeoutMs });
   }
 
-  async injectFault(random: Random, pause: Pause): Promise<string> {
-    const description = await runRandomAttack(this.#getNodes(), random, pause);
-    await this.#getNodes().repair();
+  async injectFault(random: Random, pause: InterruptibleSleep): Promise<string> {
+    const description = await runRandomFaultScenario(this.#getNodes(), random, pause);
+    await this.#getNodes().repairAll();
     return description;
   }
 
@@ -151,7 +157,7 @@ class NodesTarget implements TortureTarget {
   }
 }
 
-/** Runs the cluster of the JS API in this process, and terminates or freezes its threads. */
+/** Starts a `Cluster` in this process, and terminates or freezes the threads of its nodes. */
 class ThreadsTarget implements TortureTarget {
   readonly unexpectedExits: string[] = [];
   readonly #options: TargetOptions;
@@ -183,7 +189,7 @@ class ThreadsTarget implements TortureTarget {
     return this.#getCluster().client({ timeoutMs });
   }
 
-  async injectFault(random: Random, pause: Pause): Promise<string> {
+  async injectFault(random: Random, pause: InterruptibleSleep): Promise<string> {
     const { nodes } = this.#getCluster();
     for (const { id, state } of nodes)
       if (state !== 'running') this.unexpectedExits.push(`thread ${id} is ${state} although no fault was injected`);
@@ -201,7 +207,7 @@ class ThreadsTarget implements TortureTarget {
     await Promise.all(victims.map((node) => node.crash()));
     this.#faultCounter.add('kills', killCount);
     // Half of the restarts happen at once.
-    await pause(random.int(0, DOWN_MS_MAX) * random.int(0, 1));
+    await pause(random.int(0, DOWNTIME_MS_MAX) * random.int(0, 1));
     await Promise.all(victims.map((node) => node.restart()));
     this.#faultCounter.add('restarts', killCount);
     return `crash of ${killCount} of ${nodes.length} threads`;

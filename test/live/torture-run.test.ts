@@ -42,7 +42,10 @@ class FakeStore implements TortureTarget {
 
   async start(): Promise<void> {}
 
-  /** A client without `firstNode` is the one that checks whether the store is writable again, so its writes never fail. */
+  /**
+   * The torture run omits `firstNode` only when it checks that the store is writable again. That check must succeed, so such a
+   * client bypasses the flaw.
+   */
   async createClient(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
     if (firstNode !== undefined) return this.connectToNode(0);
     return createFakeClient({ getData: () => this.#data, write: (change) => change(this.#data) });
@@ -56,7 +59,7 @@ class FakeStore implements TortureTarget {
 
   async injectFault(): Promise<string> {
     this.#faultCounter.add('kills');
-    if (this.#flaw === 'exits unexpectedly') this.unexpectedExits.push('node 1 ended by itself');
+    if (this.#flaw === 'exits unexpectedly') this.unexpectedExits.push('node 1 exited unexpectedly');
     if (this.#flaw === 'serves stale reads') this.#staleData = new Map(this.#data);
     if (this.#flaw !== 'loses writes') return 'nothing';
     const dataBeforeFault = new Map(this.#data);
@@ -120,8 +123,8 @@ function createFakeClient(store: {
       write((data) => void data.delete(toText(key)));
       return existed;
     },
-    clear: () => Promise.reject(new Error('Not part of this store')),
-    increment: () => Promise.reject(new Error('Not part of this store')),
+    clear: () => Promise.reject(new Error('Not implemented by the fake client')),
+    increment: () => Promise.reject(new Error('Not implemented by the fake client')),
     async cas(key, expected, value) {
       await yieldToEventLoop();
       if (getData().get(toText(key)) !== toOptionalText(expected ?? undefined)) return false;
@@ -139,8 +142,8 @@ function createFakeClient(store: {
         };
       }),
     async *watch() {},
-    transaction: () => Promise.reject(new Error('Not part of this fake')),
-    lock: () => Promise.reject(new Error('Not part of this fake')),
+    transaction: () => Promise.reject(new Error('Not implemented by the fake client')),
+    lock: () => Promise.reject(new Error('Not implemented by the fake client')),
     async close() {},
     async [Symbol.asyncDispose]() {},
   };
@@ -183,20 +186,23 @@ test('torture() of a correct store finds no violation, checks every operation, a
 });
 
 test.each([
-  ['loses writes', /was acknowledged|no order/],
-  ['serves stale reads', /was acknowledged|no order/],
-  ['applies writes twice', /was acknowledged|no order/],
-  ['reports applied writes as failed', /which was rejected|no order/],
-  ['exits unexpectedly', /^node 1 ended by itself$/],
-] as const)('torture() of a store that %s reports the violation and keeps the evidence', async (flaw, pattern) => {
-  const { result, output } = await runTorture(flaw);
-  expect(result.violations.join('\n')).toMatch(pattern);
-  expect(result.cycles).toBeLessThan(30);
-  expect(output).toContain('WRONG: ');
-  expect(output).toContain('  a recent event');
-  // The history file and the data directory are kept.
-  expect(result.kept).toHaveLength(2);
-});
+  ['loses writes', /was acknowledged|not linearizable/],
+  ['serves stale reads', /was acknowledged|not linearizable/],
+  ['applies writes twice', /was acknowledged|not linearizable/],
+  ['reports applied writes as failed', /which was rejected|not linearizable/],
+  ['exits unexpectedly', /^node 1 exited unexpectedly$/],
+] as const)(
+  'torture() of a store that %s reports the violation and keeps the history and the data directory',
+  async (flaw, pattern) => {
+    const { result, output } = await runTorture(flaw);
+    expect(result.violations.join('\n')).toMatch(pattern);
+    expect(result.cycles).toBeLessThan(30);
+    expect(output).toContain('VIOLATION: ');
+    expect(output).toContain('  a recent event');
+    // The history file and the data directory are kept.
+    expect(result.kept).toHaveLength(2);
+  },
+);
 
 test('torture() stops early with a partial result when it is aborted', async () => {
   const controller = new AbortController();

@@ -18,7 +18,7 @@ import { HistoryChecker } from './history-checker.ts';
 import { Ledger } from './ledger.ts';
 import { type OutageReport, OutageTracker } from './outages.ts';
 import { type OperationCounts, Recorder } from './recorder.ts';
-import { type Percentiles, summarize } from './report.ts';
+import { type Percentiles, computePercentiles } from './report.ts';
 import type { FaultCounts, TortureTarget } from './target.ts';
 import { type TargetMode, createTarget } from './targets.ts';
 import { Writers, checkLedger } from './writers.ts';
@@ -56,7 +56,10 @@ export interface TortureResult {
   readonly undecided: number;
   /** The number of acknowledged writes in the ledger. They were verified after each fault and at the end. */
   readonly ledgerWrites: number;
-  /** Descriptions of lost, stale, invented or duplicated writes, and of unexpected exits. The list must be empty. */
+  /**
+   * Descriptions of lost or duplicated writes, of reads that returned a stale or never written value, and of unexpected exits.
+   * The list must be empty.
+   */
   readonly violations: readonly string[];
   /** The time from the repair of a fault to the first acknowledged write of a new client. */
   readonly recoveryMs: Percentiles;
@@ -74,10 +77,13 @@ export interface ProgressListener {
 }
 
 const CLIENT_TIMEOUT_MS = 2000;
-/** Clients use these timeouts in turn. Short ones produce many unknown outcomes, and long ones exercise failover. */
+/**
+ * The request timeouts that are assigned round-robin to the history clients. Short ones produce many unknown outcomes, and long
+ * ones exercise failover.
+ */
 const HISTORY_TIMEOUTS_MS: readonly number[] = [200, 400, 800, 2000];
 const CHECK_TIMEOUT_MS = 30_000;
-const LEDGER_WRITERS = 2;
+const LEDGER_WRITER_COUNT = 2;
 const FAULT_INTERVAL_MS_MAX = 600;
 const STATUS_INTERVAL_MS = 250;
 const VIOLATIONS_MAX = 100;
@@ -85,8 +91,8 @@ const VIOLATIONS_MAX = 100;
 const SLOW_RECOVERY_MS = 5000;
 const EVENTS_MAX = 400;
 /**
- * A group of keys is retired when the clients stop using it. Its final read and check are delayed by this time, so that faults
- * happen in between.
+ * The delay between retiring a group of keys and reading it for the last time. Faults during this delay test that the group's
+ * last writes are durable.
  */
 const FINAL_READ_DELAY_MS = 10_000;
 
@@ -136,7 +142,7 @@ class TortureRun {
   readonly #checker = new HistoryChecker();
   readonly #ledger = new Ledger();
   readonly #violations: string[] = [];
-  readonly #recoveriesMs: number[] = [];
+  readonly #recoveryTimesMs: number[] = [];
   readonly #startedMs: number = performance.now();
   readonly #outages: OutageTracker = new OutageTracker(this.#startedMs);
   #cycles = 0;
@@ -170,7 +176,7 @@ class TortureRun {
       const writers = new Writers({
         ledger: this.#ledger,
         clients: await Promise.all(
-          Array.from({ length: LEDGER_WRITERS }, (_, i) => this.#target.createClient(CLIENT_TIMEOUT_MS, i)),
+          Array.from({ length: LEDGER_WRITER_COUNT }, (_, i) => this.#target.createClient(CLIENT_TIMEOUT_MS, i)),
         ),
         seed,
         onAcknowledged,
@@ -180,7 +186,7 @@ class TortureRun {
       this.#activity = 'final reads';
       await Promise.all([clients.stop(), writers.stop()]);
       this.#recordViolations(writers.violations);
-      await this.#runStep('reading at the end', () => this.#runFinalChecks());
+      await this.#runStep('the final checks', () => this.#runFinalChecks());
       await this.#recorder.close();
       return this.#buildResult(outages);
     } finally {
@@ -226,14 +232,14 @@ class TortureRun {
     await this.#waitUntilWritable();
     const availableAtMs = performance.now();
     const recoveryMs = availableAtMs - repairedMs;
-    this.#recoveriesMs.push(recoveryMs);
+    this.#recoveryTimesMs.push(recoveryMs);
     this.#cycles += 1;
     this.#activity = 'reading';
     const violations = await this.#checkLedger();
     await this.#checkRetiredGroups(availableAtMs - FINAL_READ_DELAY_MS);
     const seconds = ((availableAtMs - this.#startedMs) / 1000).toFixed(1);
     this.#listener.log(
-      `${seconds} s  ${faultDescription}; runs after ${Math.round(repairedMs - faultStartMs)} ms, writes ${Math.round(recoveryMs)} ms later`,
+      `${seconds} s  ${faultDescription}; repaired after ${Math.round(repairedMs - faultStartMs)} ms, writable ${Math.round(recoveryMs)} ms later`,
     );
     this.#recordViolations(violations);
     if (recoveryMs > SLOW_RECOVERY_MS) this.#logRecentEvents();
@@ -249,13 +255,13 @@ class TortureRun {
     }
   }
 
-  /** Reads the whole ledger through every node. */
+  /** Checks the store against the ledger, reading through each node. */
   async #checkLedger(): Promise<readonly string[]> {
     const results = await this.#readThroughEveryNode((reader) => checkLedger(reader, this.#ledger));
     return results.flat();
   }
 
-  /** Reads the groups that were retired before `untilMs` one last time, and checks them. */
+  /** Takes the groups that were retired before `untilMs`, reads their keys one last time, and checks their histories. */
   async #checkRetiredGroups(untilMs: number): Promise<void> {
     const groups = this.#recorder.takeCompleteGroups(untilMs);
     if (groups.length === 0) return;
@@ -305,7 +311,7 @@ class TortureRun {
     if (newViolations.length === 0) return;
     const isFirst = this.#violations.length === 0;
     this.#violations.push(...newViolations);
-    for (const text of newViolations.slice(0, VIOLATIONS_MAX)) this.#listener.log(`WRONG: ${text}`);
+    for (const text of newViolations.slice(0, VIOLATIONS_MAX)) this.#listener.log(`VIOLATION: ${text}`);
     if (isFirst) this.#logRecentEvents();
   }
 
@@ -318,7 +324,7 @@ class TortureRun {
     const { ok, failed, unknown } = this.#recorder.counts;
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000);
     return (
-      `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} stops, ` +
+      `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} suspensions, ` +
       `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checkedCount} checked  ${this.#activity}`
     );
   }
@@ -333,7 +339,7 @@ class TortureRun {
       undecided: this.#checker.undecidedCount,
       ledgerWrites: this.#ledger.totals.acknowledged,
       violations: this.#violations.slice(0, VIOLATIONS_MAX),
-      recoveryMs: summarize(this.#recoveriesMs),
+      recoveryMs: computePercentiles(this.#recoveryTimesMs),
       outages,
     };
   }

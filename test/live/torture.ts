@@ -7,10 +7,10 @@ import { type TortureResult, torture } from './torture-run.ts';
 const DESCRIPTION = `Injects faults into a store while clients use it, and ends with a verdict: whether an acknowledged write was
 lost, and whether the history of the clients is linearizable. Exit code 1 after a violation, 130 after Ctrl-C.
 
-  processes  one "oxide-kv node" per node, with a proxy in every link: kill -9 of the leader, of others, of all,
-             SIGSTOP and SIGCONT, restarts, partitions, slow and torn connections, and two of these at once
+  processes  one "oxide-kv node" per node, with a proxy on every link: kill -9 of the leader, a follower or all nodes,
+             SIGSTOP and SIGCONT, restarts, partitions, slow links, connection resets, and two of these at once
   process    "oxide-kv serve" in a process of its own: kill -9 of the whole cluster
-  threads    the cluster of the JS API: threads terminated or frozen
+  threads    one thread per node in this process: threads are terminated or frozen
 
 The history is saved as JSON lines (src/sim/linearizability/history.ts has the format), for external checkers.`;
 
@@ -23,11 +23,11 @@ const args = readArguments('torture', DESCRIPTION, {
   minutes: { help: 'duration of the run; may be a fraction', value: '10' },
   cycles: { help: 'stop after this many faults; 0: no limit', value: '0' },
   nodes: { help: 'number of nodes', value: '3' },
-  clients: { help: 'clients that read and write, one request at a time', value: '8' },
+  clients: { help: 'number of clients whose history is checked; each sends one request at a time', value: '8' },
   seed: { help: 'seed of the faults and clients, but not of the nodes; 0: random', value: '0' },
   snapshots: { help: 'writes between two snapshots of a node', value: '300' },
   data: { help: 'keep the data below this directory; empty: use a temporary one', value: '' },
-  history: { help: 'file to keep the history in; empty: kept only when something is wrong', value: '' },
+  history: { help: 'file to save the history in; empty: save it only after a violation', value: '' },
   results: { help: 'file to add the result to, as one JSON line', value: '' },
   totals: { help: 'print the totals of this results file, and run nothing', value: '' },
 });
@@ -75,8 +75,8 @@ async function run(): Promise<void> {
 }
 
 function formatVerdict({ violations, undecided, checked, ledgerWrites }: TortureResult): string {
-  if (violations.length > 0) return `WRONG: ${violations.length} violations`;
-  const undecidedNote = undecided > 0 ? `, ${undecided} groups of keys undecided` : '';
+  if (violations.length > 0) return `FAILED: ${violations.length} violations`;
+  const undecidedNote = undecided > 0 ? `, the checker gave up on ${undecided} groups of keys` : '';
   return `0 of ${ledgerWrites} acknowledged writes lost, ${checked} operations linearizable${undecidedNote}`;
 }
 

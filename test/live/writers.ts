@@ -7,15 +7,15 @@ import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type Ledger, type WriteOutcome, buildValue } from './ledger.ts';
 
-const KEYS_PER_WRITER = 4;
+const KEYS_PER_GENERATION = 4;
 /**
- * A writer moves to a new set of keys, called a generation, after a write with an unknown outcome. The check reads a block of
- * this many generations with one scan. The number of keys in a block stays far below `SCAN_LIMIT`.
+ * After a write with an unknown outcome, a write loop switches to a new set of keys, called a generation. This many generations
+ * share a key prefix, so that `checkLedger()` can read them in one scan and stay far below `SCAN_LIMIT`.
  */
-const GENERATIONS_PER_BLOCK = 100;
+const GENERATIONS_PER_SCAN = 100;
 const SCAN_LIMIT = 10_000;
 /** The pause after a write that was not acknowledged. */
-const PAUSE_MS = 20;
+const ERROR_BACKOFF_MS = 20;
 
 export const KEY_PREFIX = 'ledger/';
 
@@ -34,18 +34,22 @@ export class Writers {
     readonly ledger: Ledger;
     readonly clients: readonly ClusterClient[];
     readonly seed: string;
-    /** The number of writes that one writer has in flight, each to a different key. Default: 1. */
-    readonly lanes?: number;
+    /** The number of concurrent write loops per client. Each loop has its own keys. Default: 1. */
+    readonly concurrency?: number;
     readonly onAcknowledged?: () => void;
   }) {
-    const { ledger, clients, seed, lanes = 1, onAcknowledged = () => undefined } = options;
+    const { ledger, clients, seed, concurrency = 1, onAcknowledged = () => undefined } = options;
     this.#onAcknowledged = onAcknowledged;
     this.#ledger = ledger;
     this.#clients = clients;
     this.#writeLoops = Promise.all(
-      clients.flatMap((client, writer) =>
-        Array.from({ length: lanes }, (_, lane) =>
-          this.#runWriteLoop(client, `${KEY_PREFIX}${writer}/${lane}`, new Random(`${seed}/${writer}/${lane}`)),
+      clients.flatMap((client, clientIndex) =>
+        Array.from({ length: concurrency }, (_, loopIndex) =>
+          this.#runWriteLoop(
+            client,
+            `${KEY_PREFIX}${clientIndex}/${loopIndex}`,
+            new Random(`${seed}/${clientIndex}/${loopIndex}`),
+          ),
         ),
       ),
     );
@@ -69,11 +73,11 @@ export class Writers {
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 
-  async #runWriteLoop(client: ClusterClient, lanePrefix: string, random: Random): Promise<void> {
+  async #runWriteLoop(client: ClusterClient, keyPrefix: string, random: Random): Promise<void> {
     let generation = 0;
     while (!this.#isStopping) {
-      const block = Math.floor(generation / GENERATIONS_PER_BLOCK);
-      const key = `${lanePrefix}/${block}/${generation}/${random.int(1, KEYS_PER_WRITER)}`;
+      const scanIndex = Math.floor(generation / GENERATIONS_PER_SCAN);
+      const key = `${keyPrefix}/${scanIndex}/${generation}/${random.int(1, KEYS_PER_GENERATION)}`;
       const outcome = await this.#writeOnce(client, key, random.chance(0.25));
       if (outcome === 'acknowledged') {
         const waiters = this.#acknowledgementWaiters;
@@ -83,21 +87,23 @@ export class Writers {
       } else if (!this.#isStopping) {
         // A write with an unknown outcome may still be applied later, so the writer moves on to new keys.
         if (outcome === 'unknown') generation += 1;
-        await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+        await new Promise((resolve) => setTimeout(resolve, ERROR_BACKOFF_MS));
       }
     }
   }
 
   async #writeOnce(client: ClusterClient, key: string, shouldUseCas: boolean): Promise<WriteOutcome> {
     const ledger = this.#ledger;
-    const previousSeq = shouldUseCas ? ledger.getCertainSeq(key) : undefined;
+    const previousSeq = shouldUseCas ? ledger.getLastSeqIfAcknowledged(key) : undefined;
     const seq = ledger.beginWrite(key);
     const value = buildValue(key, seq);
     try {
       if (previousSeq === undefined) await client.set(key, value);
       else if (!(await client.cas(key, buildValue(key, previousSeq), value))) {
         // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
-        this.#violations.push(`${key}: write ${seq} does not find write ${previousSeq}, which was acknowledged`);
+        this.#violations.push(
+          `${key}: the compare-and-set of write ${seq} failed, although write ${previousSeq} was acknowledged`,
+        );
         ledger.finishWrite(key, seq, 'rejected');
         return 'rejected';
       }
@@ -119,17 +125,17 @@ function classifyError(error: unknown): 'unknown' | 'rejected' {
 
 /** Reads all keys through `client` while the writers continue, and returns the violations. */
 export async function checkLedger(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
-  const minSeqs = new Map(ledger.keys.map((key) => [key, ledger.getMinSeq(key)]));
+  const minSeqs = new Map(ledger.keys.map((key) => [key, ledger.getMinReadableSeq(key)]));
   const storedValues = new Map<string | undefined, string | undefined>();
-  for (const block of new Set(ledger.keys.map(getBlockPrefix))) {
-    const keyValues = await client.scan(block, { limit: SCAN_LIMIT });
+  for (const scanPrefix of new Set(ledger.keys.map(getScanPrefix))) {
+    const keyValues = await client.scan(scanPrefix, { limit: SCAN_LIMIT });
     for (const keyValue of keyValues) storedValues.set(decodeUtf8(keyValue.key), decodeUtf8(keyValue.value));
   }
   const violations = [...minSeqs].map(([key, minSeq]) => ledger.checkRead(key, storedValues.get(key), minSeq));
   return violations.filter((text) => text !== undefined);
 }
 
-/** Returns the prefix `ledger/WRITER/LANE/BLOCK/`, which all keys of a block share. */
-function getBlockPrefix(key: string): string {
+/** Returns the prefix `ledger/CLIENT/LOOP/SCAN/`, with which `checkLedger()` scans for the key. */
+function getScanPrefix(key: string): string {
   return key.split('/').slice(0, 4).join('/') + '/';
 }

@@ -50,7 +50,7 @@ export const ETCD3: Program = {
   installHint: 'it comes with Node.js',
 
   async run(nodes) {
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the package is loaded without types
     const { Etcd3: Client } = loadPackage('etcd3', '1.1.2') as {
       readonly Etcd3: new (options: object) => Etcd3;
     };
@@ -92,7 +92,7 @@ export const ETCD3: Program = {
       expectEqual('the sum of four transactions', await client.get('count').number(), 4);
       expectEqual('the keys that the watch reported', watchedKeys, expectedKeys);
       await watcher.cancel();
-      return `${PUT_COUNT} puts, the longest took ${Math.round(longestMs)} ms; watch, lock, lease and transactions work`;
+      return `${PUT_COUNT} puts, the slowest took ${Math.round(longestMs)} ms; watch, lock, lease and transactions work`;
     } finally {
       client.close();
     }
@@ -105,7 +105,7 @@ export const KEYV: Program = {
   installHint: 'it comes with Node.js',
 
   async run(nodes) {
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the package is loaded without types
     const { KeyvEtcd } = loadPackage('@keyv/etcd', '2.1.1') as {
       readonly KeyvEtcd: new (url: string) => Keyv;
     };
@@ -114,6 +114,6 @@ export const KEYV: Program = {
     expectEqual('a value', await store.get('a'), '1');
     expectEqual('deleted', await store.delete('a'), true);
     await store.disconnect();
-    return 'sets, gets and deletes';
+    return 'set, get and delete work';
   },
 };

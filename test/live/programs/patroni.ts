@@ -43,7 +43,7 @@ export const PATRONI: Program = {
       await waitUntil('the new primary accepts writes', () => query(replica, 'insert into t values (3)') !== '', 5_000);
       const rows = query(replica, "select string_agg(n::text, ' ' order by n) from t");
       if (rows !== '1 2 3') throw new Error(`The rows are ${rows}`);
-      return `the primary server stayed when the leader was killed, and failed over within ${Math.round(failoverMs)} ms when it exited; no row is lost`;
+      return `the primary kept its role when the Raft leader was killed; the replica took over ${Math.round(failoverMs)} ms after the primary was told to stop; no rows were lost`;
     } finally {
       await Promise.all(servers.map(({ process }) => process.stop('SIGTERM')));
     }

@@ -8,7 +8,7 @@ export interface Program {
   readonly requiredCommands: readonly string[];
   readonly installHint: string;
   /**
-   * Runs the program while the leader is killed.
+   * Runs the program against the cluster. Most programs also kill the leader midway.
    *
    * @param directory an empty directory
    * @returns a human-readable summary
@@ -42,7 +42,8 @@ export async function waitUntil(
     } catch (error) {
       if (performance.now() > deadlineMs) throw error;
     }
-    if (performance.now() > deadlineMs) throw new Error(`Not within ${timeoutMs} ms: ${description}`);
+    if (performance.now() > deadlineMs)
+      throw new Error(`Timed out after ${timeoutMs} ms while waiting until ${description}`);
     await new Promise((resolve) => void setTimeout(resolve, 100));
   }
 }
