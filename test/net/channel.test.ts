@@ -132,7 +132,7 @@ describe('ChannelTransport with malformed frames', () => {
     expect(received).toEqual([5]);
   });
 
-  test('ignores the whole of a frame that is truncated at any offset', () => {
+  test('delivers no envelope from a truncated frame, wherever it is truncated', () => {
     const { port, received } = createFakeNode();
     const frame = packFrame([createNumberedEnvelope(1), createNumberedEnvelope(2)]);
     for (let end = 0; end < frame.length; end++) port.emitMessage(frame.subarray(0, end));

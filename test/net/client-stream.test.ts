@@ -26,7 +26,7 @@ function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Ar
   return itemLists;
 }
 
-test('the items of clients and nodes round-trip in one message', () => {
+test('a list of client items or node items is encoded as one message, and survives a round trip', () => {
   const items: readonly ClientItem[] = [
     { kind: 'request', id: 0, request: createGetRequest('a') },
     { kind: 'request', id: 1, request: { kind: 'status' } },
@@ -76,7 +76,7 @@ test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is accept
   expect(acceptsCluster(cluster, () => undefined)).toBe(true);
 });
 
-test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
+test('encodeCallHeaders() includes all pseudo-header fields that HTTP/2 servers require', () => {
   const names = new FieldReader().read(encodeCallHeaders('a')).map(({ name }) => name);
   expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
 });

@@ -186,28 +186,35 @@ const REPLIES: readonly Reply[] = [
   { kind: 'error', code: 'not_leader', message: 'x'.repeat(TEXT_CHARS_MAX), leader: { id: 3, client: '' } },
 ];
 
-const HEADER = { from: 1, to: 2, term: 5 };
+const MESSAGE_HEADER = { from: 1, to: 2, term: 5 };
 const ENTRIES = [
   makeEntry({ term: 4, index: 11, kind: 'noop', payload: NO_BYTES }),
   makeEntry({ term: 5, index: 12, kind: 'command', payload: encodeUtf8('payload') }),
   makeEntry({ term: 5, index: 13, kind: 'command', payload: NO_BYTES }),
 ];
 const MESSAGES: readonly Message[] = [
-  { ...HEADER, kind: 'vote', isPreVote: true, last: { index: 9, term: 4 } },
-  { ...HEADER, kind: 'vote', isPreVote: false, last: { index: 9, term: 4 }, transfer: { term: 4, round: 7 } },
-  { ...HEADER, kind: 'heartbeat', commit: 9, round: 4, quiesce: true },
-  { ...HEADER, kind: 'timeoutNow', round: 7 },
-  { ...HEADER, kind: 'lossNotice', index: 12, round: 7 },
-  { ...HEADER, kind: 'readRequest', id: 2 ** 52 },
-  { ...HEADER, kind: 'readReply', id: 2 ** 52, index: 9 },
-  { ...HEADER, kind: 'voteReply', isPreVote: false, granted: true },
-  { ...HEADER, kind: 'append', prev: { index: 10, term: 4 }, entries: ENTRIES, commit: 9, round: 3 },
-  { ...HEADER, kind: 'append', prev: { index: 0, term: 0 }, entries: [], commit: 0, round: 0 },
-  { ...HEADER, kind: 'appendReply', match: MAX_SAFE, round: 3 },
-  { ...HEADER, kind: 'appendReject', rejectedIndex: 10, hint: { index: 8, term: 3 }, round: 3 },
-  { ...HEADER, kind: 'appendReject', rejectedIndex: 10, hint: { index: 8, term: 3 }, round: 3, hasLostEntries: true },
-  { ...HEADER, kind: 'heartbeat', commit: 9, round: 4 },
-  { ...HEADER, kind: 'heartbeatReply', round: 4 },
+  { ...MESSAGE_HEADER, kind: 'vote', isPreVote: true, last: { index: 9, term: 4 } },
+  { ...MESSAGE_HEADER, kind: 'vote', isPreVote: false, last: { index: 9, term: 4 }, transfer: { term: 4, round: 7 } },
+  { ...MESSAGE_HEADER, kind: 'heartbeat', commit: 9, round: 4, quiesce: true },
+  { ...MESSAGE_HEADER, kind: 'timeoutNow', round: 7 },
+  { ...MESSAGE_HEADER, kind: 'lossNotice', index: 12, round: 7 },
+  { ...MESSAGE_HEADER, kind: 'readRequest', id: 2 ** 52 },
+  { ...MESSAGE_HEADER, kind: 'readReply', id: 2 ** 52, index: 9 },
+  { ...MESSAGE_HEADER, kind: 'voteReply', isPreVote: false, granted: true },
+  { ...MESSAGE_HEADER, kind: 'append', prev: { index: 10, term: 4 }, entries: ENTRIES, commit: 9, round: 3 },
+  { ...MESSAGE_HEADER, kind: 'append', prev: { index: 0, term: 0 }, entries: [], commit: 0, round: 0 },
+  { ...MESSAGE_HEADER, kind: 'appendReply', match: MAX_SAFE, round: 3 },
+  { ...MESSAGE_HEADER, kind: 'appendReject', rejectedIndex: 10, hint: { index: 8, term: 3 }, round: 3 },
+  {
+    ...MESSAGE_HEADER,
+    kind: 'appendReject',
+    rejectedIndex: 10,
+    hint: { index: 8, term: 3 },
+    round: 3,
+    hasLostEntries: true,
+  },
+  { ...MESSAGE_HEADER, kind: 'heartbeat', commit: 9, round: 4 },
+  { ...MESSAGE_HEADER, kind: 'heartbeatReply', round: 4 },
 ];
 
 const SNAPSHOT_PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
@@ -359,11 +366,11 @@ describe('CLIENT_FRAME_CODEC', () => {
   });
 
   it.each<[string, Request]>([
-    ['a command', { kind: 'write', command: new Uint8Array(COMMAND_BYTES_MAX + 1) }],
+    ['the size of a command', { kind: 'write', command: new Uint8Array(COMMAND_BYTES_MAX + 1) }],
     ['a node id', { kind: 'transferLeader', to: LIMITS.nodeIdMax + 1 }],
-    ['an address', createAddRequest(4, 'x'.repeat(LIMITS.addressCharsMax + 1))],
+    ['the length of an address', createAddRequest(4, 'x'.repeat(LIMITS.addressCharsMax + 1))],
     ['the id of an added node', createAddRequest(LIMITS.nodeIdMax + 1, '')],
-    ['the id of an added node (0)', createAddRequest(0, '')],
+    ['the id 0 of an added node', createAddRequest(0, '')],
     [
       'the number of changes',
       {
@@ -449,11 +456,14 @@ describe('an encoded frame', () => {
 
 describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   it.each<[string, Envelope]>([
-    ['node 0', { kind: 'raft', message: { ...HEADER, from: 0, kind: 'heartbeat', commit: 9, round: 4 } }],
-    ['a checksum over 32 bits', { ...SNAPSHOT_PART, crc32: 2 ** 32 }],
-    ['a checksum of a part over 32 bits', { ...SNAPSHOT_PART, partCrc32: 2 ** 32 }],
     [
-      'a part over its limit',
+      'a message from node 0',
+      { kind: 'raft', message: { ...MESSAGE_HEADER, from: 0, kind: 'heartbeat', commit: 9, round: 4 } },
+    ],
+    ['a checksum over 32 bits', { ...SNAPSHOT_PART, crc32: 2 ** 32 }],
+    ['a snapshot part whose checksum exceeds 32 bits', { ...SNAPSHOT_PART, partCrc32: 2 ** 32 }],
+    [
+      'a snapshot part that exceeds the size limit',
       { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, bytes: new Uint8Array(LIMITS.snapshotPartBytesMax + 1) },
     ],
     ['text that is too long', { ...HELLO, client: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
@@ -477,7 +487,7 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
     ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2]],
     ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4]],
     ['bytes that are not log entries', [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3]],
-    ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3]],
+    ['entries whose indexes do not continue from `prev`', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3]],
     ['a length that exceeds the remaining bytes', [9, 1, 2, { count: 5 }, 1, 2, 3, 4]],
     ['an unknown error code', [10, 1, 9, 0, 99, '']],
     ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL]],
@@ -505,10 +515,10 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   it.each<[string, readonly number[]]>([
     ['an empty frame', []],
     ['a frame that ends after its tag', [ENVELOPES_TAG]],
-    ['another version', [0x31, 0, 0, 0, 0]],
+    ['a frame with the tag of another protocol version', [0x31, 0, 0, 0, 0]],
     ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0]],
     ['a frame that announces four billion envelopes', [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff]],
-    ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
+    ['an envelope for a shard other than 0', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
     ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
     [
       'a varint with too many continuation bytes',
@@ -567,19 +577,20 @@ describe('every decoder', () => {
 });
 
 /**
- * `acceptsMutated` decodes one mutated frame. If the frame is accepted, its value must survive a round trip. This shows that no
- * field has a type or a value that the encoder would not have written.
+ * Creates a fuzz target for a codec. Its method `acceptsMutated` decodes one mutated frame, and returns whether the decoder
+ * accepted it. An accepted value must survive a round trip, which shows that the decoder returns only values that the encoder can
+ * write.
  */
 function createFuzzTarget<T>(
   items: readonly T[],
   encode: (items: readonly T[]) => Uint8Array,
   decode: (bytes: Uint8Array) => readonly T[] | undefined,
 ): { acceptsMutated(random: Random): boolean } {
-  const seeds = items.map((item) => encode([item]));
-  seeds.push(encode(items.slice(0, 5)));
+  const corpus = items.map((item) => encode([item]));
+  corpus.push(encode(items.slice(0, 5)));
   return {
     acceptsMutated(random): boolean {
-      const bytes = mutate(random, seeds);
+      const bytes = mutate(random, corpus);
       const decoded = decode(bytes);
       if (decoded === undefined) return false;
       const encoded = encode(decoded);
@@ -593,14 +604,14 @@ function createFuzzTarget<T>(
   };
 }
 
-function mutate(random: Random, seeds: readonly Uint8Array[]): Uint8Array {
+function mutate(random: Random, corpus: readonly Uint8Array[]): Uint8Array {
   if (random.chance(0.1)) {
     const bytes = Uint8Array.from({ length: random.int(0, 60) }, () => random.int(0, 255));
     // Most random frames get a valid tag and a small item count, so that the decoder reads beyond the header.
     if (bytes.length > 5 && random.chance(0.9)) bytes.set([random.int(0x21, 0x23), random.int(0, 3), 0, 0, 0]);
     return bytes;
   }
-  const bytes = Uint8Array.from(seeds.at(random.int(0, seeds.length - 1)) ?? []);
+  const bytes = Uint8Array.from(corpus.at(random.int(0, corpus.length - 1)) ?? []);
   for (let i = random.int(1, 3); i > 0; i--) bytes[random.int(1, bytes.length - 1)] = random.int(0, 255);
   return random.chance(0.1) ? bytes.subarray(0, random.int(0, bytes.length)) : bytes;
 }

@@ -36,7 +36,7 @@ describe('in Protobuf', () => {
     );
   });
 
-  test('space is reserved in front of a message, and earlier messages are not overwritten', () => {
+  test('encode() can reserve space in front of a message, and does not overwrite the results of earlier calls', () => {
     // The second argument reserves five bytes, which is the size of the prefix of a gRPC message.
     const parts = Array.from({ length: 2_000 }, (_, i) => PutRequest.encode({ key: `key ${i}` }, 5));
     for (const [i, part] of parts.entries()) {
@@ -128,7 +128,10 @@ function checkRandomValues(
   }
 }
 
-/** Returns the result of `read`, or undefined if `read` rejects the input. Any other error would end the node's thread. */
+/**
+ * Returns the result of `read`, or undefined if it throws `bad_request`. Other errors fail the test, because they would crash a
+ * node.
+ */
 function tryRead(read: () => unknown): unknown {
   try {
     return read();

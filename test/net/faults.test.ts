@@ -10,7 +10,7 @@ import { LinkFaultTable, LINK_NODE_ID_MAX } from '../../src/net/faults.ts';
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 describe('LinkTable', () => {
-  test('delivers on every link at first', () => {
+  test('has no faults on any link initially', () => {
     const links = new LinkFaultTable();
     const random = new Random(1);
     for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {
@@ -66,7 +66,7 @@ describe('LinkTable', () => {
     expect(sampleDelays()).toEqual(sampleDelays());
   });
 
-  test('shows changes at once in another table on the same buffer', () => {
+  test('shares changes immediately with another table that uses the same buffer', () => {
     const links = new LinkFaultTable();
     const shared = new LinkFaultTable(links.buffer);
     links.set(3, 4, { ...HEALTHY, blocked: true });

@@ -27,7 +27,7 @@ class Fixture {
 }
 
 describe('FaultyTransport', () => {
-  test('sends nothing over a cut link, counts the failed sends, and sends again once the link is healed', () => {
+  test('sends nothing over a blocked link, counts the failed sends, and sends again once the link is healed', () => {
     const { links, transport, sentNumbers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
@@ -37,7 +37,7 @@ describe('FaultyTransport', () => {
     expect(transport.traffic.get(2)?.failedSendCount).toBe(1);
   });
 
-  test('a cut link stops incoming frames, and does not affect the opposite direction', () => {
+  test('rejects incoming frames on a blocked link, and still sends in the opposite direction', () => {
     const { links, transport, sentNumbers } = new Fixture();
     links.set(2, 1, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
@@ -54,7 +54,7 @@ describe('FaultyTransport', () => {
     expect(sentNumbers.length).toBeLessThan(1500);
   });
 
-  test('delays a copy of the envelopes by the delay of the link', () => {
+  test('sends after the delay of the link, and ignores later changes to the array of envelopes', () => {
     const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     const envelopes: Envelope[] = [createNumberedEnvelope(1)];
@@ -65,7 +65,7 @@ describe('FaultyTransport', () => {
     expect(sentNumbers).toEqual([1]);
   });
 
-  test('loses a delayed frame when the link is cut or the peer reconnects meanwhile', () => {
+  test('drops a delayed frame if the link is blocked or the peer reconnects during the delay', () => {
     const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     transport.send(2, [createNumberedEnvelope(1)]);

@@ -3,7 +3,7 @@ import { makeEntry } from '../../src/raft/entry.ts';
 
 /** These fields may hold any number. All other number fields are safe non-negative integers. */
 const FLOAT_FIELDS = new Set(['deadlineMs', 'leaseUntilMs']);
-/** These fields of queries and results may be negative, because the store validates them. */
+/** These fields of queries and results may be negative. The decoder lets them pass, and the store validates them later. */
 const SIGNED_FIELD_PATTERN = /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
 
 const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
@@ -11,21 +11,22 @@ const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
 );
 
 /** Describes the first type error in a decoded value, if there is one. */
-export function findTypeError(value: unknown, name = ''): string | undefined {
+export function findTypeError(value: unknown, fieldName = ''): string | undefined {
   if (typeof value === 'number') {
-    const isValid = FLOAT_FIELDS.has(name)
+    const isValid = FLOAT_FIELDS.has(fieldName)
       ? !Number.isNaN(value)
-      : Number.isSafeInteger(value) && (value >= 0 || SIGNED_FIELD_PATTERN.test(name));
-    return isValid ? undefined : `${name} is ${value}`;
+      : Number.isSafeInteger(value) && (value >= 0 || SIGNED_FIELD_PATTERN.test(fieldName));
+    return isValid ? undefined : `${fieldName} is ${value}`;
   }
   if (['string', 'boolean', 'bigint', 'undefined'].includes(typeof value)) return undefined;
   if (value instanceof Uint8Array) return undefined;
-  if (typeof value !== 'object' || value === null) return `${name} is a ${typeof value}`;
+  if (typeof value !== 'object' || value === null) return `${fieldName} is a ${typeof value}`;
   const prototype: unknown = Object.getPrototypeOf(value);
-  // Entries are made by raft/entry.ts, from bytes that it has checked.
+  // Log entries need no check here, because raft/entry.ts validates their bytes when it creates them.
   if (prototype === ENTRY_PROTOTYPE) return undefined;
-  if (value instanceof Map) return findTypeError([...value], name);
-  if (prototype !== Object.prototype && prototype !== Array.prototype) return `${name} has an unexpected prototype`;
+  if (value instanceof Map) return findTypeError([...value], fieldName);
+  if (prototype !== Object.prototype && prototype !== Array.prototype)
+    return `${fieldName} has an unexpected prototype`;
   for (const [key, child] of Object.entries(value)) {
     const typeError = findTypeError(child, key);
     if (typeError !== undefined) return typeError;

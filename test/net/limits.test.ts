@@ -1,6 +1,6 @@
 /**
- * Tests that a node can decode every request that a client may send. One request over a limit would make the node reject the
- * whole frame.
+ * Tests that `validateRequest()` accepts only requests that a node can decode. This matters because a single request that exceeds
+ * a limit would make the node reject the whole frame.
  */
 import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -52,17 +52,17 @@ const CASES: readonly {
     error: 'Key has',
   },
   {
-    name: 'set at both limits',
+    name: 'put, key and whole request at their limits',
     request: createWriteRequest(createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
     error: undefined,
   },
   {
-    name: 'set, key over the limit',
+    name: 'put, key over the limit',
     request: createWriteRequest(createPut('k'.repeat(keyBytesMax + 1), '')),
     error: 'Key has',
   },
   {
-    name: 'set, value over the limit',
+    name: 'put, value over the limit',
     request: createWriteRequest(createPut('', 'v'.repeat(requestBytesMax + 1))),
     error: 'Request has 1572865 bytes, the limit is 1572864',
   },
@@ -109,13 +109,13 @@ const CASES: readonly {
     error: 'Address has 257 characters, the limit is 256',
   },
   ...[0, -1, 1.5, nodeIdMax + 1].map((node) => ({
-    name: `removal of ${node}`,
+    name: `removal of node ${node}`,
     request: { kind: 'changeMembers', changes: [{ kind: 'remove', node }] } as const,
     error: 'Node id is',
   })),
 ];
 
-/** Returns whether a node can decode the request. A number that is not a natural number cannot even be encoded. */
+/** Returns whether a node can decode the request. A request with a negative or fractional number already fails to encode. */
 function isDecodable(request: LeaderRequest): boolean {
   try {
     return (
@@ -144,15 +144,15 @@ describe('validateRequest()', () => {
 });
 
 describe('a write that a node accepts', () => {
-  test('cannot set the lease clock, which would expire all leases', () => {
+  test('cannot set the clock that lease expiry is based on, since a client could then expire all leases', () => {
     const operation = { kind: 'leaseClock', clockMs: 2 ** 50, applied: 1 } as const;
     expect(validateRequest(createWriteRequest(operation))).toMatchObject({ code: 'bad_request' });
   });
 
-  test('can be applied by every replica, whatever bytes were received', () => {
+  test('can be applied without an exception, even if it was built from corrupted bytes', () => {
     const random = new Random('writes from outside');
     const session = { id: 1, seq: 1, ackedBelow: 0 };
-    const seeds = [
+    const validCommands = [
       createWriteRequest(createPut('k', 'v'), session),
       createWriteRequest(createCas('k', 'a', 'b'), session),
       createWriteRequest(createDelete('k'), session),
@@ -163,7 +163,7 @@ describe('a write that a node accepts', () => {
     const rounds = scaleIterations(50_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      const command = at(seeds, random.int(0, seeds.length - 1)).slice(0, random.int(0, 60));
+      const command = at(validCommands, random.int(0, validCommands.length - 1)).slice(0, random.int(0, 60));
       for (let i = random.int(0, 3); i > 0 && command.length > 0; i--)
         command[random.int(0, command.length - 1)] = random.int(0, 255);
       if (validateRequest({ kind: 'write', command }) !== undefined) continue;

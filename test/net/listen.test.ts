@@ -18,7 +18,7 @@ test('listenOn() reports why it cannot listen on a port that is taken or out of 
   secondServer.close();
 });
 
-test('the port for other nodes stays open when a connection cannot be accepted', async () => {
+test('the peer port keeps listening after accept() fails', async () => {
   const listen = vi.spyOn(Server.prototype, 'listen');
   const node = await TestNode.open(1, 0, undefined);
   const [server] = listen.mock.contexts;

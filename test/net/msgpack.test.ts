@@ -29,7 +29,7 @@ const random = new Random('msgpack');
 const SAMPLES = Array.from({ length: 2000 }, () => generateValue(envelope, random));
 const SAMPLE_BY_KIND = new Map(SAMPLES.map((sample) => [describeKind(sample), sample]));
 
-/** Yields each tuple that results from replacing one item, at any depth, or from making one array shorter or longer. */
+/** Yields mutations of a tuple. Each one replaces one item or changes the length of one array, at any depth. */
 function* mutate(tuple: unknown): Generator {
   yield* [null, true, -1, 0, 0.5, 200, 2 ** 32, 2 ** 53, NaN, 1n, 2n ** 63n, [], Uint8Array.of(0xff)];
   if (!Array.isArray(tuple)) return;
@@ -52,7 +52,7 @@ describe('a frame', () => {
       if (describeKind(sample) !== 'raft append') expect(unpackFrame(packFrame([sample]))).toStrictEqual([sample]);
   });
 
-  test('is standard MessagePack, with the entries as the bytes that the log holds', () => {
+  test('is standard MessagePack, and contains log entries in the same encoding as on disk', () => {
     expect(packFrame([ACK])).toEqual(parseHex('91 94 07 01 02 03'));
     const header = { from: 1, to: 2, term: 3, prev: { index: 7, term: 2 } };
     const message = { kind: 'append', ...header, entries: ENTRIES, commit: 6, round: 5 } as const;
@@ -69,19 +69,25 @@ describe('a frame', () => {
     expect(reversedFrames.toReversed().map(toLatin1)).toEqual(frames.map(toLatin1));
   });
 
-  test.each([10, 100_000, 1_100_000])('of %i bytes has its own memory, and is not overwritten', (size) => {
-    const command = new Uint8Array(size).fill(7);
-    const frame = packFrame([{ kind: 'forward', id: 1, request: { kind: 'write', command } }]);
-    expect(packFrame([ACK]).buffer.byteLength).toBe(6);
-    expect(frame.buffer.byteLength).toBe(frame.length);
-    const [decoded] = unpackFrame(frame) ?? [];
-    assert(decoded?.kind === 'forward' && decoded.request.kind === 'write', 'The write arrives');
-    expect(Buffer.compare(decoded.request.command, command)).toBe(0);
-    expect(decoded.request.command.buffer).toBe(frame.buffer);
-  });
+  test.each([10, 100_000, 1_100_000])(
+    'with a payload of %i bytes has its own ArrayBuffer, which the next frame does not overwrite',
+    (size) => {
+      const command = new Uint8Array(size).fill(7);
+      const frame = packFrame([{ kind: 'forward', id: 1, request: { kind: 'write', command } }]);
+      expect(packFrame([ACK]).buffer.byteLength).toBe(6);
+      expect(frame.buffer.byteLength).toBe(frame.length);
+      const [decoded] = unpackFrame(frame) ?? [];
+      assert(
+        decoded?.kind === 'forward' && decoded.request.kind === 'write',
+        'The decoded envelope is a forwarded write',
+      );
+      expect(Buffer.compare(decoded.request.command, command)).toBe(0);
+      expect(decoded.request.command.buffer).toBe(frame.buffer);
+    },
+  );
 });
 
-describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample) => {
+describe.each([...SAMPLE_BY_KIND])('a frame with a message of the kind %s', (_, sample) => {
   const frame = packFrame([sample]);
 
   test('is rejected when it is truncated or has trailing bytes', () => {
@@ -90,17 +96,17 @@ describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample)
     expect(unpackFrame(Uint8Array.of(...frame, 0))).toBeUndefined();
   });
 
-  test('is accepted only if the binary codec accepts it too, and if it is encoded to the same bytes again', () => {
+  test('is accepted after a mutation only if it round-trips through the binary codec to the same bytes', () => {
     for (const tuple of mutate(plainPackr.unpack(frame))) {
-      const hostileFrame = pack(tuple);
-      const decoded = unpackFrame(hostileFrame);
+      const mutatedFrame = pack(tuple);
+      const decoded = unpackFrame(mutatedFrame);
       if (decoded === undefined) continue;
       const roundTripped = ENVELOPES_CODEC.decode(ENVELOPES_CODEC.encode(decoded));
-      expect(toLatin1(packFrame(roundTripped))).toBe(toLatin1(hostileFrame));
+      expect(toLatin1(packFrame(roundTripped))).toBe(toLatin1(mutatedFrame));
     }
   });
 
-  test('never throws, whichever bytes are damaged', () => {
+  test('never makes the decoder throw, whichever bytes are damaged', () => {
     for (let round = 0; round < 300; round++) {
       const damaged = frame.slice();
       for (let remaining = random.int(1, 3); remaining > 0; remaining--)
@@ -110,7 +116,7 @@ describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample)
   });
 });
 
-/** Packs a forwarded read-only transaction that contains others, `depth` levels deep. */
+/** Packs a forwarded read-only transaction with `depth` levels of nested transactions. */
 function packNestedTransaction(depth: number): Uint8Array {
   // A transaction is its tag 0x13, followed by its compares, its success branch and its failure branch.
   let txn: unknown[] = [0x13, [], [], []];
@@ -126,15 +132,21 @@ test('transactions may be nested only as deep as the schema allows', () => {
 // An envelope is an array that begins with its tag in codec.ts: 1 is `raft`, 4 `alarm`, 6 `snapshotPart` and 7 `snapshotAck`.
 test.each<[string, unknown]>([
   ['a value that is not bytes', [[7, 1, 2, 3]]],
-  ['the encoding of codec.ts', ENVELOPES_CODEC.encode([ACK])],
+  ['a frame in the binary format of codec.ts', ENVELOPES_CODEC.encode([ACK])],
   ['an unknown kind', pack([[11, 1, 2, 3]])],
   ['one bad message among good ones', pack([[7, 1, 2, 3], [7]])],
   ['a map', pack([{ 0: 7, 1: 1, 2: 2, 3: 3, length: 4 }])],
   ['text as a MessagePack string instead of bytes', pack([[4, 'why']])],
   ['malformed UTF-8', pack([[4, Uint8Array.of(0xc3)]])],
   ['text beyond its limit', pack([[4, new Uint8Array(1_000_000)]])],
-  ['entries that do not follow prev', pack([[1, [3, 1, 2, 3, [6, 2], encodeEntries(ENTRIES), 6, 5]]])],
-  ['a part beyond the end of its snapshot', pack([[6, 1, 1, [1, 1], 2, 0, 0, 0, new Uint8Array(3)]])],
+  [
+    'entries whose indexes do not follow the previous log index',
+    pack([[1, [3, 1, 2, 3, [6, 2], encodeEntries(ENTRIES), 6, 5]]]),
+  ],
+  [
+    'a snapshot part that extends beyond the end of its snapshot',
+    pack([[6, 1, 1, [1, 1], 2, 0, 0, 0, new Uint8Array(3)]]),
+  ],
   [
     'a snapshot part beyond its limit',
     pack([[6, 1, 1, [1, 1], 2 ** 31, 0, 0, 0, new Uint8Array(LIMITS.snapshotPartBytesMax + 1)]]),
@@ -142,7 +154,7 @@ test.each<[string, unknown]>([
   ['an array of four billion items', parseHex('dd ffffffff 00')],
   ['four gigabytes of bytes', parseHex('91 92 04 c6 ffffffff 00')],
   ['arrays nested a million deep', new Uint8Array(1_000_000).fill(0x91).fill(0, -1)],
-  ['a record definition', new Uint8Array(new Packr({ useRecords: true }).pack([{ kind: 'alarm' }]))],
+  ['the record extension of msgpackr', new Uint8Array(new Packr({ useRecords: true }).pack([{ kind: 'alarm' }]))],
   // msgpackr would decode this frame to two valid messages.
   ['a reference to an earlier value', parseHex('92 d6 69 00000001 94 07 01 02 03 d6 70 00000001')],
   ['a timestamp', pack([[7, 1, 2, new Date(0)]])],

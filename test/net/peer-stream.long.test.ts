@@ -1,4 +1,7 @@
-/** Fuzzes the input from a peer or an impostor. A `PeerCall` must never throw, since an exception would end the node's thread. */
+/**
+ * Fuzzes the input of a `PeerCall`, the gRPC stream between two nodes. It must never throw, since an exception would end the
+ * node's thread.
+ */
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
@@ -33,11 +36,11 @@ function corruptBytes(random: Random, bytes: Uint8Array, start: number): void {
     bytes[random.int(start, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
 }
 
-/** Feeds corrupted input to one end of a call, and returns the number of batches that it accepted. */
+/** Feeds corrupted input to the server or client end of a `PeerCall`, and returns the number of batches that it accepted. */
 function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: readonly Uint8Array[]): number {
-  const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+  const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let acceptedCount = 0;
-  const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {
+  const call = new PeerCall(Object.assign(socket, { bytesRead: 1 }), role, {
     onHandshake: (peer) => {
       if (role === 'server') call.sendHandshake(OWN_HANDSHAKE);
       return peer !== undefined && random.chance(0.95);
@@ -70,8 +73,8 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: 
   const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
   if (random.chance(0.3)) corruptBytes(random, bytes, 0);
   const splitOffset = random.int(0, bytes.length);
-  for (const part of [bytes.subarray(0, splitOffset), bytes.subarray(splitOffset)]) wire.emit('data', part);
-  wire.destroy();
+  for (const part of [bytes.subarray(0, splitOffset), bytes.subarray(splitOffset)]) socket.emit('data', part);
+  socket.destroy();
   return acceptedCount;
 }
 

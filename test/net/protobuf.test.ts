@@ -29,7 +29,7 @@ describe('the .proto file of the messages between nodes', () => {
     });
   });
 
-  test('lets protobufjs encode everything that we decode', () => {
+  test('lets protobufjs re-encode every kind of message without losing a field', () => {
     const random = new Random('protobufjs');
     const kinds = new Set<unknown>();
     for (let remaining = scaleIterations(10_000); remaining > 0; remaining--) {

@@ -22,7 +22,7 @@ afterEach(async () => {
   await Promise.all(cleanups.splice(0).map((close) => close()));
 });
 
-/** Starts nodes 1 and 2, which dial each other. Each has its own secret, or none. */
+/** Starts nodes 1 and 2, which dial each other. The arguments are their secrets, and undefined means that a node has none. */
 async function startPair(...secrets: readonly (Uint8Array | undefined)[]): Promise<readonly [TestNode, TestNode]> {
   const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
   const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
@@ -32,7 +32,7 @@ async function startPair(...secrets: readonly (Uint8Array | undefined)[]): Promi
 }
 
 /** Connects node 2 to node 1 through a proxy, and records the bytes from node 2 until node 1 has received a message. */
-async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
+async function recordTraffic(listeningNode: TestNode, port: number): Promise<Buffer> {
   const parts: Buffer[] = [];
   const proxyPort = await findFreePorts(1);
   const proxy = createServer((downstream) => {
@@ -43,12 +43,12 @@ async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   });
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
-  const caller = await TestNode.open(2, await findFreePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
+  const dialingNode = await TestNode.open(2, await findFreePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
   await eventually(() => {
-    caller.transport.send(1, [createNumberedEnvelope(7)]);
-    expect(callee.received.length).toBeGreaterThan(0);
+    dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
+    expect(listeningNode.received.length).toBeGreaterThan(0);
   });
-  await caller.transport.close();
+  await dialingNode.transport.close();
   await new Promise((resolve) => void proxy.close(resolve));
   return Buffer.concat(parts);
 }
@@ -69,7 +69,7 @@ describe('a secret', () => {
       'no secret',
       undefined,
       'it has no secret',
-      'it closes the connection before the handshake: does it have a secret, which this node lacks?',
+      'it closes the connection before the handshake: is it configured with a secret while this node is not?',
       'no secret',
     ],
   ])(
@@ -89,20 +89,20 @@ describe('a secret', () => {
 
   test('encrypts the traffic, and makes replaying it useless', async () => {
     const port = await findFreePorts(1);
-    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    cleanups.push(() => callee.transport.close());
-    const recording = await recordTraffic(callee, port);
+    const listeningNode = await TestNode.open(1, port, undefined, { secret: SECRET });
+    cleanups.push(() => listeningNode.transport.close());
+    const recording = await recordTraffic(listeningNode, port);
     expect(recording.includes('oxide-kv-peer')).toBe(false);
     await sendAndClose(port, recording);
     // The only accepted connection is the recorded one.
-    expect(callee.connectedPeers).toEqual([2]);
-    expect(callee.authFailures).toEqual(['another secret']);
+    expect(listeningNode.connectedPeers).toEqual([2]);
+    expect(listeningNode.authFailures).toEqual(['another secret']);
   });
 
-  test('admits nodes, however many other connections are silent or stall in the handshake', async () => {
+  test('does not keep a valid node from connecting, however many other connections are silent or stall in the TLS handshake', async () => {
     const port = await findFreePorts(1);
-    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    cleanups.push(() => callee.transport.close());
+    const listeningNode = await TestNode.open(1, port, undefined, { secret: SECRET });
+    cleanups.push(() => listeningNode.transport.close());
     const silentSockets = Array.from({ length: 200 }, (_, i) => {
       const socket = connect({ host: HOST, port });
       socket.on('error', () => socket.destroy());
@@ -111,32 +111,32 @@ describe('a secret', () => {
       return socket;
     });
     cleanups.push(async () => silentSockets.forEach((socket) => socket.destroy()));
-    const caller = await TestNode.open(2, await findFreePorts(1), { id: 1, port }, { secret: SECRET });
-    cleanups.push(() => caller.transport.close());
+    const dialingNode = await TestNode.open(2, await findFreePorts(1), { id: 1, port }, { secret: SECRET });
+    cleanups.push(() => dialingNode.transport.close());
     await eventually(() => {
-      caller.transport.send(1, [createNumberedEnvelope(7)]);
-      expect(callee.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
+      dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
+      expect(listeningNode.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
     });
   });
 
-  test('a corrupted handshake closes only its own connection', async () => {
+  test('limits the effect of a corrupted TLS handshake to its own connection', async () => {
     const port = await findFreePorts(1);
-    const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    cleanups.push(() => callee.transport.close());
-    const recording = await recordTraffic(callee, port);
+    const listeningNode = await TestNode.open(1, port, undefined, { secret: SECRET });
+    cleanups.push(() => listeningNode.transport.close());
+    const recording = await recordTraffic(listeningNode, port);
     const random = new Random('broken handshakes');
     for (let remaining = scaleIterations(2_000); remaining > 0; remaining--) {
       const bytes = Buffer.from(recording);
       for (let i = random.int(1, 4); i > 0; i--) bytes[random.int(0, 300)] = random.int(0, 255);
       await sendAndClose(port, bytes.subarray(0, random.int(1, bytes.length)));
     }
-    expect(callee.connectedPeers).toEqual([2]);
+    expect(listeningNode.connectedPeers).toEqual([2]);
     // A valid node can still connect.
-    await recordTraffic(callee, port);
+    await recordTraffic(listeningNode, port);
   });
 });
 
-test('a node issues no session ticket, even to a peer that asks for one', async () => {
+test('a node issues no TLS session ticket, even to a peer that asks for one', async () => {
   const port = await findFreePorts(1);
   const secret = new Secret(SECRET);
   const server = createServer((socket) => secret.accept(socket, () => undefined).on('error', () => undefined));

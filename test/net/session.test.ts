@@ -1,11 +1,8 @@
-/**
- * Tests the sequence numbers of a session, which ascend, are acknowledged in order, and never run far ahead of the oldest pending
- * write.
- */
+/** Tests the sequence numbers that a client session assigns to its writes, so that the cluster can detect retries. */
 import { expect, test } from 'vitest';
 import { Session } from '../../src/net/session.ts';
 
-test('Session allocates ascending numbers, and acknowledges those below the oldest pending write', () => {
+test('Session allocates ascending sequence numbers, and sets ackedBelow to that of the oldest pending write', () => {
   const session = new Session(7);
   expect([session.allocateSeq(), session.allocateSeq(), session.allocateSeq()]).toEqual([1, 2, 3]);
   expect(session.createCommandSession(3)).toEqual({ id: 7, seq: 3, ackedBelow: 1 });

@@ -29,21 +29,23 @@ afterEach(async () => {
 
 describeTransport('SocketTransport', () => createTransportFixture());
 
-/** Encodes the first frames of one end of a connection, with these header fields. */
+/** Encodes the SETTINGS and HEADERS frames that a client or server sends first, with the given header fields. */
 function encodeOpeningFrames(fields: Readonly<Record<string, string>>): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
   return concatBytes([buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, 1, encoded)]);
 }
 
-/** Encodes the beginning of a call whose handshake header is `text`. */
-function encodeCall(text: string, path = '/oxide_kv.Peers/Stream'): Uint8Array {
+/**
+ * Encodes the start of a gRPC call between nodes. `text` is the value of the handshake header: "PROTOCOL NODE_ID RUN_ID VERSION".
+ */
+function encodeCallStart(text: string, path = '/oxide_kv.Peers/Stream'): Uint8Array {
   const headers = { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
   return concatBytes([PREFACE, encodeOpeningFrames(headers)]);
 }
 
-/** Encodes the handshake of a node. `runId` identifies its process, and `protocol` defaults to the current protocol version. */
+/** Encodes the handshake of a node. `runId` is a random number that identifies one process of the node. */
 function encodeHandshake(id: number | string, runId: number = 5, protocol: number = 6): Uint8Array {
-  return encodeCall(`${protocol} ${id} ${runId} 0.9.0`);
+  return encodeCallStart(`${protocol} ${id} ${runId} 0.9.0`);
 }
 
 /** Encodes a message as it is sent over the wire. */
@@ -51,7 +53,7 @@ function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
   return buildFrame(FrameType.data, 0, 1, encodeBatch(envelopes));
 }
 
-/** Encodes the prefix of a message that announces `length` bytes. */
+/** Encodes a DATA frame with a gRPC length prefix that announces a message of `length` bytes. */
 function encodeLengthPrefix(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
   writePrefix(prefix, length);
@@ -117,20 +119,25 @@ describe('SocketTransport with untrusted connections', () => {
   const badChecksumMessage = encodeBatch([createNumberedEnvelope(8)]).slice();
   badChecksumMessage[7] = (badChecksumMessage[7] ?? 0) ^ 1;
 
-  // The last column lists the numbers of the envelopes that are accepted before the connection closes. A hello counts as -1.
+  // The last column lists the envelopes that are accepted before the connection closes, by their numbers. A `hello` envelope,
+  // which a node sends after the handshake to identify its cluster, is listed as -1.
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
-    ['a call to another method', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
-    ['data without a call', [PREFACE, buildSettings(), VALID_MESSAGE], []],
-    ['a second call', [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE], [7]],
-    ['another version', [encodeHandshake(2, 5, 1)], []],
-    ['the id of this node', [encodeHandshake(1), VALID_MESSAGE], []],
+    ['a call to another method', [encodeCallStart('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
+    ['a DATA frame before any HEADERS frame', [PREFACE, buildSettings(), VALID_MESSAGE], []],
+    [
+      'a second gRPC call on the same connection',
+      [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE],
+      [7],
+    ],
+    ['an unsupported protocol version', [encodeHandshake(2, 5, 1)], []],
+    ['a handshake with the receiver’s own node id', [encodeHandshake(1), VALID_MESSAGE], []],
     ['an id that is not a number', [encodeHandshake('2x'), VALID_MESSAGE], []],
     ['an id in hexadecimal', [encodeHandshake('0x2'), VALID_MESSAGE], []],
-    ['no id', [encodeCall('4 '), VALID_MESSAGE], []],
-    ['a handshake without a run id', [encodeCall('4 2'), VALID_MESSAGE], []],
+    ['no id', [encodeCallStart('4 '), VALID_MESSAGE], []],
+    ['a handshake without a run id', [encodeCallStart('4 2'), VALID_MESSAGE], []],
     ['id 0', [encodeHandshake(0), VALID_MESSAGE], []],
-    ['an oversized handshake', [encodeCall('9'.repeat(70_000)), VALID_MESSAGE], []],
+    ['an oversized handshake', [encodeCallStart('9'.repeat(70_000)), VALID_MESSAGE], []],
     ['a flipped bit', [HANDSHAKE, VALID_MESSAGE, flippedBitMessage, VALID_MESSAGE], [7]],
     ['a wrong checksum', [HANDSHAKE, buildFrame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE], []],
     ['a huge length', [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(0xffff_ffff), VALID_MESSAGE], [7]],
@@ -193,22 +200,22 @@ describe('SocketTransport with untrusted connections', () => {
     await eventually(() => expect(silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
   });
 
-  test('accepts a node that is not a peer, and responds on that node’s connection', async () => {
+  test('accepts a connection from a node that is not a configured peer, and responds on that connection', async () => {
     const { node, port } = await startLoneNode();
-    const caller = await connectAsNode(port, 7);
-    caller.call.send([createNumberedEnvelope(7)]);
+    const dialingNode = await connectAsNode(port, 7);
+    dialingNode.call.send([createNumberedEnvelope(7)]);
     await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([7]));
     expect(node.connectedPeers).toEqual([7]);
     node.transport.send(7, [createNumberedEnvelope(5)]);
-    await eventually(() => expect(caller.received).toHaveLength(2));
+    await eventually(() => expect(dialingNode.received).toHaveLength(2));
     const nodeHandshake = {
       protocolVersion: 6,
       id: 1,
       runId: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
     };
-    expect(caller.received).toEqual([nodeHandshake, [createNumberedEnvelope(5)]]);
-    const closed = once(caller.call.socket, 'close');
+    expect(dialingNode.received).toEqual([nodeHandshake, [createNumberedEnvelope(5)]]);
+    const closed = once(dialingNode.call.socket, 'close');
     const newSocket = await openSocket(port);
     newSocket.write(encodeHandshake(7));
     // The older connection is closed, since its unread messages may come from an earlier process.
@@ -216,7 +223,7 @@ describe('SocketTransport with untrusted connections', () => {
     expect(node.connectedPeers).toEqual([7, 7]);
   });
 
-  test('if two processes claim one node id, the first stays connected while it is alive, and the second is told why it is rejected', async () => {
+  test('if two processes claim one node id, keeps the first while it responds to pings, and tells the second why it is rejected', async () => {
     const { node, port } = await startLoneNode();
     // The first process sends no messages, but responds to pings.
     const first = await connectAsNode(port, 2);
@@ -331,7 +338,7 @@ describe('SocketTransport', () => {
     await peer.transport.close();
     await eventually(() => expect(node.disconnectedPeers).toEqual([2]));
     expect(peer.disconnectedPeers).toEqual([]);
-    // Meanwhile the peer is redialled repeatedly without success.
+    // The node keeps redialing the peer during this pause. The failed attempts must not count as disconnections.
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(node.disconnectedPeers).toEqual([2]);
   });
@@ -379,7 +386,7 @@ describe('SocketTransport', () => {
     await eventually(() => expect(peerAtMain.connectedPeers).toEqual([1]));
   });
 
-  test('reaches a peer that has moved through the connection that the peer has opened', async () => {
+  test('if a peer has moved to an unknown address, sends to it on the incoming connection from that peer', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     cleanups.push(() => first.transport.close());
@@ -409,13 +416,13 @@ describe('SocketTransport', () => {
     });
   });
 
-  test('detects a cut link without traffic, and does not mistake an idle link for a cut one', async () => {
+  test('detects a broken link even when no messages are sent, and does not mistake an idle link for a broken one', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] });
     for (const { transport } of [first, third]) cleanups.push(() => transport.close());
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
-    // This caller does not respond to pings.
+    // This socket connects as node 2, but does not respond to pings.
     const second = await openSocket(ports[0]);
     second.write(HANDSHAKE);
     await eventually(() =>
@@ -427,7 +434,7 @@ describe('SocketTransport', () => {
     expect(third.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
-  test('replaces a silent connection, but not an idle one', async () => {
+  test('redials a peer that does not respond to pings, but keeps an idle connection to a peer that does', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const acceptedSockets: Socket[] = [];
     const silentServer = createServer((socket) => void acceptedSockets.push(socket.resume()));
@@ -471,17 +478,17 @@ describe('SocketTransport', () => {
     await eventually(() => expect(node.transport.reachability[0]?.failureReason).toMatch(expectedReason));
   });
 
-  test('sends its version to an incompatible caller before it disconnects', async () => {
+  test('sends its own version to a node with an incompatible protocol before it closes that node’s connection', async () => {
     const { node, port } = await startLoneNode();
-    const caller = await connectAsNode(port, 2, 5, 7);
-    const closed = once(caller.call.socket, 'close');
-    caller.call.send([createNumberedEnvelope(7)]);
+    const dialingNode = await connectAsNode(port, 2, 5, 7);
+    const closed = once(dialingNode.call.socket, 'close');
+    dialingNode.call.send([createNumberedEnvelope(7)]);
     await closed;
-    expect(caller.received).toEqual([expect.objectContaining({ protocolVersion: 6, id: 1 })]);
+    expect(dialingNode.received).toEqual([expect.objectContaining({ protocolVersion: 6, id: 1 })]);
     expect(node.connectedPeers).toEqual([]);
   });
 
-  test('does not mistake another node for its peer', async () => {
+  test('closes the connection if a node with another id listens at the address of a peer', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     const third = await TestNode.open(3, ports[1], undefined);
@@ -519,24 +526,24 @@ describe('SocketTransport', () => {
 
   test('drops a large message that is sent before a hello, but delivers a whole batch that contains a hello', async () => {
     const port = await findFreePorts(1);
-    const callee = await TestNode.open(2, port, undefined);
-    const caller = await TestNode.open(1, await findFreePorts(1), { id: 2, port });
+    const listeningNode = await TestNode.open(2, port, undefined);
+    const dialingNode = await TestNode.open(1, await findFreePorts(1), { id: 2, port });
     cleanups.push(
-      () => callee.transport.close(),
-      () => caller.transport.close(),
+      () => listeningNode.transport.close(),
+      () => dialingNode.transport.close(),
     );
-    await eventually(() => expect(caller.connectedPeers).toEqual([2]));
+    await eventually(() => expect(dialingNode.connectedPeers).toEqual([2]));
     const largeBytes = 1_048_576;
-    caller.transport.send(2, [createNumberedEnvelope(1, largeBytes), createNumberedEnvelope(2)]);
-    caller.transport.send(2, [
+    dialingNode.transport.send(2, [createNumberedEnvelope(1, largeBytes), createNumberedEnvelope(2)]);
+    dialingNode.transport.send(2, [
       createNumberedEnvelope(3),
       HELLO,
       createNumberedEnvelope(4, largeBytes),
       createNumberedEnvelope(5, largeBytes),
     ]);
-    await eventually(() => expect(callee.received).toHaveLength(5));
-    expect(callee.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2, 3, -1, 4, 5]);
-    expect(callee.connectedPeers).toEqual([1]);
+    await eventually(() => expect(listeningNode.received).toHaveLength(5));
+    expect(listeningNode.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2, 3, -1, 4, 5]);
+    expect(listeningNode.connectedPeers).toEqual([1]);
   });
 
   test('holds a bounded number of bytes for a peer that does not read', async () => {

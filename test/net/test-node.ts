@@ -1,4 +1,7 @@
-/** A TCP transport that records what it receives, and a connected pair of them for the conformance suite. */
+/**
+ * Provides `TestNode`, a TCP transport that records what it receives, and a connected pair of such nodes for the conformance
+ * suite.
+ */
 import { expect } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
@@ -22,7 +25,10 @@ let nextRunId = 1;
 /** The id of a node whose `hello` is never accepted, as if it belonged to another cluster. */
 export const UNKNOWN_NODE_ID = 66;
 
-/** A node with at most one initial peer, which records what its transport reports. A restart replaces it with a new instance. */
+/**
+ * A transport that records the messages and events that it reports. It starts with at most one peer. To restart a node, open a
+ * new instance.
+ */
 export class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly connectedPeers: number[] = [];
@@ -43,7 +49,7 @@ export class TestNode {
   }
 
   static async open(
-    self: number,
+    nodeId: number,
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
@@ -65,7 +71,7 @@ export class TestNode {
     const authFailures: string[] = [];
     const transportRef: { transport?: SocketTransport } = {};
     const transport = await SocketTransport.listen({
-      self,
+      self: nodeId,
       host: HOST,
       port,
       peers: peer === undefined ? [] : [createLocalPeer(peer.id, peer.port)],

@@ -19,7 +19,7 @@ const ping = buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8));
 const windowUpdate = buildFrame(FrameType.windowUpdate, 0, 0, uint32(1));
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
-/** The number of frames that arrive at a time. */
+/** `flood()` sends this many frames at a time. */
 const BATCH_SIZE = 50;
 
 /**
@@ -59,7 +59,7 @@ describe('a flood of frames', () => {
     const [sentCount, code] = flood(conversation, 50 * budget, createFrame);
     expect(code).toBe(enhanceYourCalm);
     expect(sentCount).toBeGreaterThan(budget * 0.9);
-    // The budget refills by one frame per millisecond.
+    // The server allows `budget` such frames at once, and one more for each millisecond that passes.
     expect(sentCount).toBeLessThan(budget + BATCH_SIZE + performance.now() - startMs);
     expect(conversation.events).toContain('1 close');
   });
@@ -74,7 +74,7 @@ describe('a flood of frames', () => {
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
-  test('does not close the connection if responses are sent meanwhile, since each response adds to the frame budget', () => {
+  test('does not close the connection if responses are sent meanwhile, since each response raises the allowed number of frames', () => {
     const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
@@ -84,25 +84,25 @@ describe('a flood of frames', () => {
   });
 });
 
-describe('work that is started and then abandoned', () => {
+describe('a request that provokes the server into resetting its stream', () => {
   test.each<[string, Buffer]>([
     ['a window update of zero', buildFrame(FrameType.windowUpdate, 0, 1, uint32(0))],
     ['a window that is too large', buildFrame(FrameType.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
     ['data after the end of the stream', buildFrame(FrameType.data, 0, 1, Buffer.alloc(1))],
     ['a PRIORITY frame that is too short', buildFrame(FrameType.priority, 0, 1, Buffer.alloc(4))],
-  ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, invalidFrame) => {
+  ])('cannot bypass the rate limit on stream resets (CVE-2025-8671): %s', (_name, invalidFrame) => {
     // The server closes the connection instead of resetting the stream.
     expect(findGoAwayCode(openConversation().send(buildHeaders(1, endStream), invalidFrame))).toBeDefined();
   });
 
-  test('also counts towards the limit of resets when a request is malformed', () => {
+  test('counts towards the rate limit on stream resets if it is malformed', () => {
     const [, code] = flood(openConversation(), 50_000, (i) => buildHeaders(1 + 2 * i, endStream, []));
     expect(code).toBe(enhanceYourCalm);
   });
 });
 
 describe('header fields', () => {
-  test('cannot be continued forever (CVE-2024-27316)', () => {
+  test('cannot be extended forever with CONTINUATION frames (CVE-2024-27316)', () => {
     const conversation = openConversation();
     conversation.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
@@ -111,7 +111,7 @@ describe('header fields', () => {
     expect([count, code]).toEqual([2 * BATCH_SIZE, enhanceYourCalm]);
   });
 
-  test('cannot be continued forever with empty frames', () => {
+  test('cannot be extended forever with empty CONTINUATION frames', () => {
     const conversation = openConversation();
     conversation.send(buildFrame(FrameType.headers, 0, 1));
     expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
@@ -127,7 +127,7 @@ describe('header fields', () => {
 });
 
 describe('a client that reads nothing', () => {
-  test('holds only its responses in memory, which `unsentBytes` reports', () => {
+  test('makes the server buffer only the responses, which `unsentBytes` reports, until the client resets the stream', () => {
     const conversation = openConversation();
     conversation.send(buildSettings([Setting.initialWindowSize, 0]), buildHeaders(1, endStream));
     const stream = conversation.streams.get(1);

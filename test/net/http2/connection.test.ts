@@ -61,9 +61,9 @@ afterEach(async () => {
   await new Promise((resolve) => void server.close(resolve));
 });
 
-/** @param settings the HTTP/2 settings that the client announces */
+/** Connects a node:http2 client, which announces the given HTTP/2 settings. */
 function openSession(settings: Settings = {}): ClientHttp2Session {
-  // The limit is in megabytes, and it includes what the client sends.
+  // `maxSessionMemory` is in megabytes. It must be high, because it also counts the data that the client has yet to send.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
   cleanups.push(() => client.destroy());
   return client;
@@ -277,7 +277,7 @@ describe('our own client', () => {
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
-  test('waits for a paused listener without blocking other streams', async () => {
+  test('waits while the server has paused one stream, and keeps sending on the other streams', async () => {
     const pausedStream = new Promise<{ stream: Http2Stream; getReceivedBytes: () => number }>((resolve) => {
       handleStream = (stream) => {
         let receivedBytes = 0;

@@ -1,4 +1,4 @@
-/** Tests that flow control returns all credit, so that data reaches its reader whatever happened to earlier streams. */
+/** Tests that flow control never leaks window space, so that paused or cancelled streams cannot stall a connection. */
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';

@@ -30,7 +30,7 @@ function encodeRequestWithFields(...fields: readonly HeaderField[]): Buffer {
   return buildHeaders(1, endStream, [...REQUEST, ...fields]);
 }
 
-describe('keeps the connection open after', () => {
+describe('the server keeps the connection open after', () => {
   test.each<[string, Buffer[], string[]]>([
     [
       '§4.1 a frame of unknown type, with unknown flags',
@@ -100,7 +100,7 @@ describe('keeps the connection open after', () => {
 
 const { protocol, frameSize, flowControl, streamClosed, compression, cancelled } = Http2Code;
 
-describe('ends the connection after', () => {
+describe('the server closes the connection after', () => {
   test.each<[string, Buffer[], number]>([
     [
       '§4.2 a frame that is too large',
@@ -181,7 +181,7 @@ describe('ends the connection after', () => {
       protocol,
     ],
     [
-      '§8.1 trailers with a path',
+      '§8.1 trailers with a :path field',
       [buildHeaders(1), buildHeaders(1, endStream, [{ name: ':path', value: '/' }])],
       protocol,
     ],
@@ -205,7 +205,7 @@ describe('ends the connection after', () => {
   });
 });
 
-describe('keeps the connection open, but rejects a request', () => {
+describe('the server keeps the connection open, but rejects a request', () => {
   const path = { name: ':path', value: '/' };
   test.each<[string, readonly HeaderField[]]>([
     ...PSEUDO_HEADER_NAMES.map((name): [string, readonly HeaderField[]] => [
@@ -253,7 +253,7 @@ describe('§3.4 the connection preface', () => {
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
-  test('is validated from its first bytes on', () => {
+  test('is rejected as soon as its first bytes are wrong', () => {
     expect(findGoAwayCode(new Conversation().send(toBuffer('GET / HTTP/1.1')))).toBe(protocol);
   });
 
@@ -275,7 +275,7 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
   expect(frames[0]?.payload.toString()).toBe('12345678');
 });
 
-test('§6.9 data waits for the window, even one that has shrunk below zero', () => {
+test('§6.9 data is sent only when the flow-control window is positive, even if SETTINGS have made it negative', () => {
   const conversation = openConversation();
   conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
   const stream = conversation.streams.get(1);
@@ -331,7 +331,7 @@ test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the ne
   expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
 });
 
-test('§6.10 long header fields take several frames', () => {
+test('§6.10 long header fields are split into HEADERS and CONTINUATION frames', () => {
   const conversation = openConversation();
   conversation.send(buildHeaders(1, endStream));
   const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
@@ -374,6 +374,6 @@ test('a large response is sent in pieces, interleaved with other responses', asy
   expect(Math.max(...bytesPerTurn)).toBeLessThan(300_000);
   // The total is the first 5 MB, two further writes of 1 MB, and the small response.
   expect(bytesPerTurn.reduce((sum, bytes) => sum + bytes)).toBe(7_000_010);
-  // The small response is sent in the second turn that has any output.
+  // The small response is sent in the second event loop turn that has any output.
   expect(bytesPerTurn.slice(0, turnsUntilSmallResponse).filter((bytes) => bytes > 0)).toHaveLength(2);
 });

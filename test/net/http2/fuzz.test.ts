@@ -12,7 +12,7 @@ import { PREFACE, REQUEST, buildFrame, buildHeaders, buildSettings, uint32 } fro
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
-/** Creates the frames that a client or a server sends in a valid exchange. */
+/** Creates a valid sequence of frames for an endpoint with the given role to receive. */
 function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
   const headersFrame =

@@ -34,7 +34,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
     [':method: GET', ':scheme: https', ':path: /index.html', ':authority: www.example.com', 'custom-key: custom-value'],
   ];
 
-  test('C.3, plain', () => {
+  test('C.3, without Huffman coding', () => {
     const blocks = [
       '8286 8441 0f77 7777 2e65 7861 6d70 6c65 2e63 6f6d',
       '8286 84be 5808 6e6f 2d63 6163 6865',
@@ -43,7 +43,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
     expect(decodeBlocks(...blocks)).toEqual(requests);
   });
 
-  test('C.4, in Huffman code', () => {
+  test('C.4, with Huffman coding', () => {
     const blocks = [
       '8286 8441 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff',
       '8286 84be 5886 a8eb 1064 9cbf',
@@ -183,7 +183,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
   for (let round = 0; round < rounds; round++) {
     const parts = [encodeFields([generateField(), generateField()]), huffmanBlock, Buffer.of(random.int(0x80, 0xff))];
     const block = Buffer.concat(random.toShuffled(parts));
-    // This also covers literals that are added to the table.
+    // Setting this bit turns a plain literal into one that is added to the dynamic table.
     if (random.chance(0.5)) block[0] = (block[0] ?? 0) | 0x40;
     for (let i = random.int(0, 3); i > 0; i--) block[random.int(0, block.length - 1)] = random.int(0, 255);
     try {
@@ -199,7 +199,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
   expect(rejectedCount).toBeLessThan(0.95 * rounds);
 }, 60_000);
 
-test('FieldReader caches a copy of a block, not a view of the chunk around it', () => {
+test('FieldReader caches a copy of a block, so the caller may reuse the buffer', () => {
   const reader = new FieldReader();
   const chunk = Buffer.of(0x82);
   expect(formatFields(reader.read(chunk))).toEqual([':method: GET']);
