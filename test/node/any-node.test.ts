@@ -1,6 +1,6 @@
 /**
- * Checks that a follower responds to its clients as promptly as the leader, with equally fresh data and equally definite
- * outcomes.
+ * Tests writes that a client sends to a follower. The follower forwards them to the leader, retries them after a leader change,
+ * and normally responds only after it has applied them itself.
  */
 import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../src/kv/command.ts';
@@ -14,12 +14,12 @@ import { makeLongWhere } from '../support/long.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 
-const N2: LeaderHint = { id: 2, client: 'there' };
-const N3: LeaderHint = { id: 3, client: 'elsewhere' };
-const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
+const LEADER_N2: LeaderHint = { id: 2, client: 'there' };
+const LEADER_N3: LeaderHint = { id: 3, client: 'elsewhere' };
+const PUT_REQUEST: WriteRequest = createWriteRequest(createPut('k', 'v'));
 
-/** The leader's response to {@link SET}, which this node has not applied. */
-const DONE: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
+/** The leader's response to {@link PUT_REQUEST}. The follower has not yet applied the entry at this index. */
+const DONE_REPLY: Reply = { kind: 'done', index: 9, result: { kind: 'put', revision: 5, previous: undefined } };
 
 interface ForwardedWrite extends CommandSession {
   readonly requestId: number;
@@ -28,44 +28,44 @@ interface ForwardedWrite extends CommandSession {
 const SESSION_EXPIRED: ErrorReply = { kind: 'error', code: 'session_expired', message: 'gone' };
 
 describe('the leader’s response to a forwarded write', () => {
-  test('is passed on unchanged after two seconds if the node is far behind', () => {
+  test('is passed to the client after two seconds if the follower has still not applied the write', () => {
     const fixture = new RequestFixture(10_000);
-    const id = fixture.submit(SET);
-    fixture.dispatch(0, N2, false);
-    fixture.requests.onForwardedReply(2, id, DONE, 100);
-    fixture.requests.expire(2099);
+    const id = fixture.submit(PUT_REQUEST);
+    fixture.dispatch(0, LEADER_N2, false);
+    fixture.tracker.onForwardedReply(2, id, DONE_REPLY, 100);
+    fixture.tracker.expire(2099);
     expect(fixture.outcome).toBeUndefined();
-    expect(fixture.requests.deadlineMs).toBe(2100);
-    fixture.requests.expire(2100);
-    expect(fixture.soleReplies).toEqual([DONE]);
+    expect(fixture.tracker.deadlineMs).toBe(2100);
+    fixture.tracker.expire(2100);
+    expect(fixture.soleReplies).toEqual([DONE_REPLY]);
   });
 
   test('is not lost when the leader changes or the node stops', () => {
     const fixture = new RequestFixture(10_000);
-    const id = fixture.submit(SET);
-    fixture.dispatch(0, N2, false);
-    fixture.requests.onForwardedReply(2, id, DONE, 1);
-    expect(fixture.dispatch(2, N3, false).forwards).toEqual([]);
-    fixture.requests.failAll({ kind: 'error', code: 'closed', message: 'stops' });
-    expect(fixture.soleReplies).toEqual([DONE]);
+    const id = fixture.submit(PUT_REQUEST);
+    fixture.dispatch(0, LEADER_N2, false);
+    fixture.tracker.onForwardedReply(2, id, DONE_REPLY, 1);
+    expect(fixture.dispatch(2, LEADER_N3, false).forwards).toEqual([]);
+    fixture.tracker.failAll({ kind: 'error', code: 'closed', message: 'stops' });
+    expect(fixture.soleReplies).toEqual([DONE_REPLY]);
   });
 
-  test('is passed on at once by a node that cannot apply entries', () => {
+  test('is passed to the client at once if the follower cannot apply entries', () => {
     const fixture = new RequestFixture(500, false);
-    const id = fixture.submit(SET);
-    fixture.dispatch(0, N2, false);
-    fixture.requests.onForwardedReply(2, id, DONE, 1);
-    expect(fixture.soleReplies).toEqual([DONE]);
+    const id = fixture.submit(PUT_REQUEST);
+    fixture.dispatch(0, LEADER_N2, false);
+    fixture.tracker.onForwardedReply(2, id, DONE_REPLY, 1);
+    expect(fixture.soleReplies).toEqual([DONE_REPLY]);
   });
 });
 
 /**
- * Responds to the request that opens a session, which is the first one forwarded, and checks that the writes at `replyIndexes`
- * are still pending.
+ * Responds to the first forwarded request, which opens the session. Then checks that the given writes are still pending.
+ * `replyIndexes` are their positions in `fixture.replies`.
  */
 function completeSessionOpening(fixture: RequestFixture, replyIndexes: readonly number[]): void {
-  const [sessionRequest] = fixture.dispatch(0, N2, false).forwards;
-  fixture.requests.onForwardedReply(
+  const [sessionRequest] = fixture.dispatch(0, LEADER_N2, false).forwards;
+  fixture.tracker.onForwardedReply(
     2,
     defined(sessionRequest, 'request for a session').id,
     { kind: 'session', id: 17 },
@@ -75,15 +75,19 @@ function completeSessionOpening(fixture: RequestFixture, replyIndexes: readonly 
 }
 
 /** Dispatches pending requests, and returns the session fields and the request id of each write that is forwarded. */
-function dispatchWrites(fixture: RequestFixture, nowMs: number, leader = N2): readonly Partial<ForwardedWrite>[] {
+function dispatchWrites(
+  fixture: RequestFixture,
+  nowMs: number,
+  leader = LEADER_N2,
+): readonly Partial<ForwardedWrite>[] {
   return fixture
     .dispatch(nowMs, leader, false)
     .forwards.map(({ id, request }) => ({ ...decodeWriteOperation(request)?.session, requestId: id }));
 }
 
-/** Submits writes that the node may retry, and returns the indexes of their replies. */
+/** Submits writes that the node may forward and retry, and returns their positions in `fixture.replies`. */
 function submitWrites(fixture: RequestFixture, count: number): readonly number[] {
-  return Array.from({ length: count }, () => fixture.submit(SET, true, true) - FIRST_ID);
+  return Array.from({ length: count }, () => fixture.submit(PUT_REQUEST, true, true) - FIRST_ID);
 }
 
 describe('a write that the node may retry', () => {
@@ -102,10 +106,10 @@ describe('a write that the node may retry', () => {
     const fixture = new RequestFixture();
     completeSessionOpening(fixture, submitWrites(fixture, 1));
     const [first] = dispatchWrites(fixture, 1);
-    expect(dispatchWrites(fixture, 2, N3)).toEqual([first]);
+    expect(dispatchWrites(fixture, 2, LEADER_N3)).toEqual([first]);
   });
 
-  test('keeps its own session, if it has one', () => {
+  test('stays in the client’s session, if the client has provided one', () => {
     const fixture = new RequestFixture();
     const session = { id: 4, seq: 9, ackedBelow: 9 };
     fixture.submit(createWriteRequest(createDelete('k'), session), true, true);
@@ -116,20 +120,20 @@ describe('a write that the node may retry', () => {
     const fixture = new RequestFixture();
     completeSessionOpening(fixture, submitWrites(fixture, 1));
     const [{ requestId: id = 0 } = {}] = dispatchWrites(fixture, 1);
-    fixture.requests.onForwardedReply(2, id, SESSION_EXPIRED, 2);
+    fixture.tracker.onForwardedReply(2, id, SESSION_EXPIRED, 2);
     expect(fixture.soleReplies).toEqual([]);
     completeSessionOpening(fixture, [0]);
     expect(dispatchWrites(fixture, 3)).toMatchObject([{ seq: 1 }]);
   });
 
-  test('has an unknown outcome, and is not retried in a new session, if it may have been applied in the old one', () => {
+  test('fails with an unknown outcome if its session expires after an earlier attempt may have been applied', () => {
     const fixture = new RequestFixture();
     completeSessionOpening(fixture, submitWrites(fixture, 1));
     dispatchWrites(fixture, 1);
-    const [{ requestId: id = 0 } = {}] = dispatchWrites(fixture, 2, N3);
-    fixture.requests.onForwardedReply(3, id, SESSION_EXPIRED, 3);
+    const [{ requestId: id = 0 } = {}] = dispatchWrites(fixture, 2, LEADER_N3);
+    fixture.tracker.onForwardedReply(3, id, SESSION_EXPIRED, 3);
     expect(fixture.outcome).toBe('unknown');
-    expect(dispatchWrites(fixture, 4, N3)).toEqual([]);
+    expect(dispatchWrites(fixture, 4, LEADER_N3)).toEqual([]);
   });
 
   test('waits while 1,024 writes are in flight, and is sent when the first one completes', () => {
@@ -137,15 +141,15 @@ describe('a write that the node may retry', () => {
     completeSessionOpening(fixture, submitWrites(fixture, 1500));
     const forwardedWrites = dispatchWrites(fixture, 1);
     expect(forwardedWrites).toHaveLength(1024);
-    fixture.requests.onForwardedReply(2, forwardedWrites[0]?.requestId ?? 0, { ...DONE, index: 0 }, 2);
+    fixture.tracker.onForwardedReply(2, forwardedWrites[0]?.requestId ?? 0, { ...DONE_REPLY, index: 0 }, 2);
     expect(dispatchWrites(fixture, 3)).toMatchObject([{ seq: 1025, ackedBelow: 2 }]);
   });
 
-  test('fails with a definite error if no session can be opened', () => {
+  test('fails as unavailable, not with an unknown outcome, if no session can be opened', () => {
     const fixture = new RequestFixture();
     submitWrites(fixture, 2);
-    fixture.dispatch(0, N2, false);
-    fixture.requests.expire(500);
+    fixture.dispatch(0, LEADER_N2, false);
+    fixture.tracker.expire(500);
     expect(fixture.replies.map(([reply]) => getErrorCodeOrKind(reply))).toEqual(['unavailable', 'unavailable']);
   });
 
@@ -153,7 +157,7 @@ describe('a write that the node may retry', () => {
     const fixture = new RequestFixture();
     completeSessionOpening(fixture, submitWrites(fixture, 1500));
     dispatchWrites(fixture, 1);
-    fixture.requests.failAll({ kind: 'error', code: 'closed', message: 'stops' });
+    fixture.tracker.failAll({ kind: 'error', code: 'closed', message: 'stops' });
     const codes = fixture.replies.map(([reply]) => getErrorCodeOrKind(reply));
     expect([codes.slice(0, 1024), codes.slice(1024)].map((group) => [...new Set(group)])).toEqual([
       ['unknown'],
@@ -166,7 +170,7 @@ function getErrorCodeOrKind(reply: Reply | undefined): string | undefined {
   return reply?.kind === 'error' ? reply.code : reply?.kind;
 }
 
-test('writes succeed even if their responses together exceed what one session can keep', () => {
+test('writes succeed even if their responses together exceed the size of a session’s response cache', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
   const node = (network.runUntilElected().id % 3) + 1;
   // Each compare-and-swap fails, and its response contains the current value of 1 MB.
@@ -181,7 +185,7 @@ test('writes succeed even if their responses together exceed what one session ca
   );
 });
 
-/** A client that writes one value after another at one node, like a program that knows nothing of leaders and sessions. */
+/** A client that sends one write after another to a fixed node. It knows nothing about leaders or sessions. */
 class Writer {
   readonly key: string;
   readonly responses: Reply[] = [];
@@ -215,7 +219,7 @@ class Writer {
   }
 
   /**
-   * If the response to the pending write has arrived, records it and starts the next write. Call this after each turn of a node.
+   * If the pending write has a response, records it and starts the next write. Call this after each event loop turn of a node.
    */
   poll(): void {
     const { outcome } = this.#pendingWrite;
@@ -261,7 +265,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
     network.run(network.nowMs + 200);
     const allResponses = writers.flatMap((writer) => writer.responses);
     expect(allResponses.filter(({ kind }) => kind !== 'done')).toEqual([]);
-    // Both nodes have seen every write exactly once, in the same order.
+    // The watches on both followers have seen every write exactly once, in the same order.
     const [first = []] = changesByFollower;
     expect(changesByFollower).toEqual([first, first]);
     for (const { key, responses } of writers) {

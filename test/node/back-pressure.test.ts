@@ -1,4 +1,7 @@
-/** Checks that writes are slowed down in proportion to the earlier write rate, and wait instead of being rejected. */
+/**
+ * Tests write throttling. When the storage engine falls behind, the leader admits only a fraction of the earlier write rate and
+ * delays the rest. It rejects writes only at 100 percent pressure.
+ */
 import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -9,8 +12,8 @@ import { RequestFixture } from './request-fixture.ts';
 import { SoloNode } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const SET: WriteRequest = createWriteRequest(createPut('k', 'v'));
-const GET = createGetRequest('k');
+const PUT_REQUEST: WriteRequest = createWriteRequest(createPut('k', 'v'));
+const GET_REQUEST = createGetRequest('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER_LEADER: LeaderHint = { id: 2, client: 'there' };
 
@@ -47,7 +50,8 @@ function measureAdmittedRate(backPressure: BackPressure, pressurePercent: number
 function createPausedBackPressure(): BackPressure {
   const backPressure = new BackPressure(0);
   backPressure.update(0, 50);
-  // Half of the minimum rate is 512 bytes per millisecond, so this write uses up the budget of 50 ms.
+  // At 50 percent pressure, half of the minimum rate is admitted, which is 512 bytes per millisecond. This write therefore causes
+  // a pause of 50 ms.
   backPressure.recordAdmitted(50 * 512);
   expect([backPressure.state, backPressure.pausedUntilMs]).toEqual(['paused', 50]);
   return backPressure;
@@ -115,9 +119,9 @@ describe('BackPressure', () => {
 });
 
 describe('RequestTracker under back-pressure', () => {
-  test('rejects writes with a definite error while the engine is stalled, and still serves reads', () => {
+  test('rejects writes as overloaded while the engine is stalled, and still serves reads', () => {
     const fixture = new RequestFixture();
-    fixture.submit(SET);
+    fixture.submit(PUT_REQUEST);
     expect(fixture.dispatch(0, SELF, true, createRejectingBackPressure()).proposals).toEqual([]);
     expect(fixture.soleReplies).toEqual([
       {
@@ -126,48 +130,48 @@ describe('RequestTracker under back-pressure', () => {
         message: 'The leader rejects writes until its LSM compaction catches up',
       },
     ]);
-    const readId = fixture.submit(GET);
+    const readId = fixture.submit(GET_REQUEST);
     expect(fixture.dispatch(0, SELF, true, createRejectingBackPressure()).leaseReads).toEqual([readId]);
-    const laterWriteId = fixture.submit(SET);
+    const laterWriteId = fixture.submit(PUT_REQUEST);
     expect(fixture.dispatch(0, SELF, true, new BackPressure(0)).proposals.map(({ id }) => id)).toEqual([laterWriteId]);
   });
 
-  test('holds writes in order during a pause, sets a deadline for its end, and still serves reads', () => {
+  test('queues writes in order during a pause, schedules a wake-up for the end of the pause, and still serves reads', () => {
     const fixture = new RequestFixture();
     const backPressure = createPausedBackPressure();
-    const [first, second] = [fixture.submit(SET), fixture.submit(SET)];
-    const readId = fixture.submit(GET);
+    const [first, second] = [fixture.submit(PUT_REQUEST), fixture.submit(PUT_REQUEST)];
+    const readId = fixture.submit(GET_REQUEST);
     expect(fixture.dispatch(30, SELF, true, backPressure)).toMatchObject({
       proposals: [],
       leaseReads: [readId],
     });
-    expect(fixture.requests.deadlineMs).toBe(50);
-    const third = fixture.submit(SET);
+    expect(fixture.tracker.deadlineMs).toBe(50);
+    const third = fixture.submit(PUT_REQUEST);
     expect(fixture.dispatch(40, SELF, true, backPressure).proposals).toEqual([]);
     backPressure.update(50, 20);
     const { proposals } = fixture.dispatch(50, SELF, true, backPressure);
     expect(proposals.map(({ id }) => id)).toEqual([first, second, third]);
-    expect(fixture.requests.deadlineMs).toBeGreaterThan(50);
+    expect(fixture.tracker.deadlineMs).toBeGreaterThan(50);
   });
 
-  test('rejects held writes when the engine can take no more, and forwards them after a leader change', () => {
+  test('rejects queued writes when the engine stalls, and forwards queued writes when another node becomes leader', () => {
     const fixture = new RequestFixture();
-    fixture.submit(SET);
+    fixture.submit(PUT_REQUEST);
     fixture.dispatch(30, SELF, true, createPausedBackPressure());
     expect(fixture.dispatch(40, SELF, true, createRejectingBackPressure()).proposals).toEqual([]);
     expect(fixture.soleReplies).toMatchObject([{ code: 'overloaded' }]);
-    const id = fixture.submit(SET);
+    const id = fixture.submit(PUT_REQUEST);
     fixture.dispatch(60, SELF, true, createPausedBackPressure());
     const { forwards } = fixture.dispatch(70, OTHER_LEADER, false, createPausedBackPressure());
     expect(forwards.map((forward) => [forward.to, forward.id])).toEqual([[OTHER_LEADER.id, id]]);
-    expect(fixture.requests.deadlineMs).toBeGreaterThan(100);
+    expect(fixture.tracker.deadlineMs).toBeGreaterThan(100);
   });
 
-  test('fails a write that is held for too long with a definite error', () => {
+  test('fails a write as unavailable if it is queued for too long', () => {
     const fixture = new RequestFixture();
-    fixture.submit(SET);
+    fixture.submit(PUT_REQUEST);
     fixture.dispatch(30, SELF, true, createPausedBackPressure());
-    fixture.requests.expire(100_000);
+    fixture.tracker.expire(100_000);
     expect(fixture.soleReplies).toMatchObject([{ kind: 'error', code: 'unavailable' }]);
     expect(fixture.dispatch(100_000, SELF, true, new BackPressure(0)).proposals).toEqual([]);
   });
@@ -198,7 +202,7 @@ describe('a node whose engine falls behind', () => {
     // In 800 ms, that rate admits about 200 writes of 10,000 bytes.
     expect(countCompleted()).toBeGreaterThan(150);
     expect(countCompleted()).toBeLessThan(230);
-    const readReplies = solo.submit(GET);
+    const readReplies = solo.submit(GET_REQUEST);
     solo.runTurns(1);
     expect(readReplies).toMatchObject([{ kind: 'read' }]);
     pressurePercent = 100;

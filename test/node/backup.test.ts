@@ -1,4 +1,7 @@
-/** Checks that a backup in etcd's format either contains exactly the state at its start or fails, whatever happens meanwhile. */
+/**
+ * Tests backups in etcd's format. A backup must contain exactly the state from the moment it began, despite concurrent writes, or
+ * else fail.
+ */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { concatBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -80,7 +83,7 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
-test('a backup on a disk that is too full suggests export, and the node keeps running', () => {
+test('a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running', () => {
   const { network } = startWithHistory(TINY_LSM);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
@@ -89,7 +92,7 @@ test('a backup on a disk that is too full suggests export, and the node keeps ru
   expect(readBackup(running.openBackup()).hasBucket('key')).toBe(true);
 });
 
-describe.each(STORES)('a backup of $kind', (storage) => {
+describe.each(STORES)('a backup of the $kind engine', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = startWithHistory(storage);
     for (const retainedRevisions of [150, 40, 0]) {
@@ -117,7 +120,8 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
-    // This is the lease of the key with a TTL. Its id is negative, and etcd drops such leases, so the backup gives it another id.
+    // This is the internal lease of the key that was written with a TTL. Its id is negative, and etcd would drop such a lease, so
+    // the backup gives it another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]));
     // etcd encodes a revision as eight bytes, an underscore, and eight bytes of sub-revision. The byte 120 is "x".

@@ -1,4 +1,7 @@
-/** Checks that each start adds a boot id to the data directory, even if the disk is full or the power fails. */
+/**
+ * Checks that each start of a node adds a boot id to the data directory, even if the disk is full or the power fails. Peers use
+ * the boot ids to detect a node that runs on an old copy of its directory.
+ */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { BootIds, readBootIds } from '../../src/node/boot-ids.ts';
@@ -34,7 +37,7 @@ describe('BootIds', () => {
     expect(readBootIds(fs, 'data')).toEqual(all);
   });
 
-  test('replaces the oldest boot id if no file can be created', () => {
+  test('renames the file of the oldest boot id if the disk is too full to create a new file', () => {
     const fs = createDisk();
     for (const run of [1, 2]) expect(new BootIds(fs, 'data', run).all).toHaveLength(run);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
@@ -59,14 +62,14 @@ describe('BootIds', () => {
     expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });
 
-  test('never loses a boot id that it has returned, wherever the power is cut', () => {
+  test('never loses a boot id once the constructor has returned, whenever the power is cut', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
       let fs = createDisk();
       const returnedRuns: number[] = [];
       for (let run = 1; run <= 4; run++) {
-        const powerCutCall = fs.callCount + random.int(1, 6);
-        fs.intercept = (call) => (call.number === powerCutCall ? { kind: 'powerCut' } : undefined);
+        const powerCutCallNumber = fs.callCount + random.int(1, 6);
+        fs.intercept = (call) => (call.number === powerCutCallNumber ? { kind: 'powerCut' } : undefined);
         try {
           const { all } = new BootIds(fs, 'data', run);
           expect(

@@ -51,7 +51,7 @@ function addTwoNodes(network: NodeNetwork): void {
   expect(network.host(3).running.status().raft.config.voters).toEqual([1, 2, 3]);
 }
 
-describe('the sole initial member of a grown cluster, after losing its disk,', () => {
+describe('the only initial member of a cluster that has since grown, after losing its disk,', () => {
   const SOLE_VOTER_WAIT_MS = 3000;
 
   /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
@@ -74,7 +74,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     network.runUntilElected();
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
-    // Node 1 does not lead after another restart either, when its disk has the term of the other nodes.
+    // Node 1 has now stored the term of the other nodes. It must not become leader after another restart either.
     network.crash(1);
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
@@ -106,7 +106,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
-    // Node 1 also does not lead between the next connection from node 2 and the rejection that follows.
+    // When node 2 reconnects, its rejection takes a moment to arrive. Node 1 must not become leader in that interval either.
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);

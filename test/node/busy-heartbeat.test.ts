@@ -1,4 +1,4 @@
-/** Tests what a node does while a long turn keeps its thread busy. */
+/** Tests what a node does while slow writes to the storage engine block its event loop. */
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
@@ -26,7 +26,7 @@ function createBusyNode(putMs: number, isSlow: (version: Version) => boolean): S
   return solo.completeHandshakes();
 }
 
-test('a leader that deletes many keys keeps sending heartbeats, and gives its followers time for the same work', () => {
+test('a leader keeps sending heartbeats while it deletes many keys, and then allows its followers as much time to respond', () => {
   const solo = createBusyNode(0.5, isTombstone);
   const term = solo.becomeLeader();
   const acknowledge = (): ReturnType<SoloNode['runTurns']> => {
@@ -46,7 +46,8 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
   const envelopesToN2 = sentMessages.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
   expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(1);
 
-  // The deletion took about a second. The leader lets its followers be silent for that long too, before it steps down.
+  // The deletion took about a second, and will block the followers for as long. The leader therefore waits that much longer for
+  // their responses before it steps down.
   for (let i = 0; i < 10; i++) solo.runTurns(100);
   expect(solo.node.status().raft.role).toBe('leader');
   for (let i = 0; i < 5; i++) solo.runTurns(100);
@@ -65,7 +66,7 @@ test('a node applies slow entries a few at a time, and handles messages from its
     round: 1,
   });
   solo.node.turn(solo.nowMs);
-  // A turn stops applying after 10 ms, and each entry takes 4 ms.
+  // One event loop turn stops applying entries after 10 ms, and each entry takes 4 ms.
   expect(solo.node.status().raft).toMatchObject({ commit: 8, applied: 3 });
   solo.runTurns();
   expect(solo.node.status().raft.applied).toBe(8);

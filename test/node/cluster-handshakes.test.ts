@@ -1,4 +1,7 @@
-/** Tests handshakes between whole nodes, and which peers they accept and vote for afterwards. */
+/**
+ * Tests how handshakes decide which peers a node accepts and votes for. Unlike handshakes.test.ts, these tests run complete
+ * nodes.
+ */
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -7,12 +10,12 @@ import { createGetRequest, extractValue } from '../support/requests.ts';
 import { SoloNode, createHello } from './solo.ts';
 
 describe('a node after a handshake', () => {
-  // An index of 0 means that the peer knows of no removal.
+  // The peers report the log index at which this node was removed, or 0 if they know of no removal.
   test.each([
     [0, true],
     [5, false],
   ])(
-    'votes for another initial member only if no peer reports that the node was removed (removal index: %i, votes: %s)',
+    'grants a vote only if no peer reports that this node was removed (removal index: %i, grants the vote: %s)',
     (receiverMembershipIndex, shouldVote) => {
       const solo = new SoloNode();
       for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), receiverMembershipIndex });
@@ -23,7 +26,7 @@ describe('a node after a handshake', () => {
     },
   );
 
-  test('does not vote for a peer whose late hello confirms only an earlier boot of this node', () => {
+  test('does not vote for a peer whose hello is stale, because it acknowledges an earlier process of this node', () => {
     const solo = new SoloNode();
     const vote = { kind: 'vote', term: 1, isPreVote: false, last: { index: 0, term: 0 } } as const;
     solo.deliver(3, { ...createHello(3), acceptedRunId: solo.node.runId + 1 });
@@ -48,7 +51,7 @@ describe('handshakes in a cluster', () => {
     expect(network.submitAndWait(2, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
   });
 
-  test('reject a wiped node under its old id, while the others continue', () => {
+  test('reject a node that has lost its data directory and reuses its id, while the others keep serving', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     network.runUntilElected();
     expect(network.submitAndWait(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');

@@ -1,4 +1,6 @@
-/** Checks that replicas compare their states, and that one which differs from the majority detects its corruption. */
+/**
+ * Checks that replicas compare hashes of their states, and that a replica that differs from the majority detects its corruption.
+ */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
@@ -7,7 +9,7 @@ import type { NodeId } from '../../src/raft/entry.ts';
 
 type HashMessage = Extract<Envelope, { readonly kind: 'corruptionCheck' }>;
 
-/** Fake nodes whose state is the string in `states`, combined with their applied index. */
+/** Fake nodes whose state hash is their string in `states`, followed by their applied index. */
 class Replicas {
   readonly reports: string[] = [];
   readonly corruptNodes: NodeId[] = [];
@@ -55,11 +57,13 @@ class Replicas {
     }
   }
 
-  /** Runs `run` on the node's check, and records the node if it finds itself corrupt. A corrupt node does nothing more. */
-  #runOnNode(id: NodeId, run: (check: CorruptionCheck) => void): void {
+  /**
+   * Calls `action` with the node's `CorruptionCheck`, and records the node as corrupt if that throws. Corrupt nodes are skipped.
+   */
+  #runOnNode(id: NodeId, action: (check: CorruptionCheck) => void): void {
     const check = this.checks.get(id);
     try {
-      if (check !== undefined && !this.corruptNodes.includes(id)) run(check);
+      if (check !== undefined && !this.corruptNodes.includes(id)) action(check);
     } catch (error) {
       expect(error).toBeInstanceOf(CorruptionError);
       this.corruptNodes.push(id);

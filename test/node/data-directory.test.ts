@@ -11,8 +11,8 @@ import { SoloNode, createDisk } from './solo.ts';
 
 /** This is longer than the interval between two checks of the directory. */
 const PAST_NEXT_CHECK_MS = 600;
-const FOLDERS: readonly string[] = ['wal', 'snapshots', 'lsm'];
-const GET: Request = createGetRequest('a');
+const SUBDIRECTORIES: readonly string[] = ['wal', 'snapshots', 'lsm'];
+const GET_REQUEST: Request = createGetRequest('a');
 
 function startNode(fs: CrashFileSystem, engine: EngineKind, seed: number): SoloNode {
   const solo = new SoloNode({
@@ -36,12 +36,12 @@ function sendRequest(solo: SoloNode, request: Request): Reply | undefined {
 function copyTree(fs: CrashFileSystem, from: string, to: string): void {
   fs.makeDirectory(to);
   for (const name of fs.list(from)) {
-    if (FOLDERS.includes(name)) copyTree(fs, `${from}/${name}`, `${to}/${name}`);
+    if (SUBDIRECTORIES.includes(name)) copyTree(fs, `${from}/${name}`, `${to}/${name}`);
     else fs.overwriteFile(`${to}/${name}`, fs.peekFile(`${from}/${name}`));
   }
 }
 
-describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
+describe.each(['memory', 'lsm'] as const)('a node with the %s engine', (engine) => {
   const rejection = { kind: 'error', code: 'storage_full', message: expect.stringContaining('was deleted') };
 
   test('rejects writes and serves reads while its directory is gone', () => {
@@ -55,7 +55,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     const compactionReplies = solo.submit({ kind: 'compact' });
     solo.runTurns(PAST_NEXT_CHECK_MS);
     expect(compactionReplies).toEqual([]);
-    expect(extractValue(sendRequest(solo, GET))).toBe('1');
+    expect(extractValue(sendRequest(solo, GET_REQUEST))).toBe('1');
     expect(solo.node.status()).toMatchObject({
       // The state `short` means that a resource other than disk space is missing.
       storage: 'short',
@@ -89,18 +89,18 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(sendRequest(solo, putRequest('3'))).toMatchObject(rejection);
   });
 
-  test('stops when another process has started on its directory, and that process has every acknowledged write', () => {
+  test('stops when a second process starts on its directory, and the second process has every acknowledged write', () => {
     const fs = createDisk();
     const solo = startNode(fs, engine, 1);
     expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
     const secondProcess = startNode(fs, engine, 2);
     solo.runTurns(PAST_NEXT_CHECK_MS);
-    for (const request of [putRequest('2'), GET])
+    for (const request of [putRequest('2'), GET_REQUEST])
       expect(sendRequest(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
     expect(solo.node.status().problems).toEqual([
-      'It has stopped: Another process has started on "data", whose lock was removed: only one process may write there, so this one stops',
+      'It has stopped: Another process has started on "data", whose lock was removed. This process stops, because only one process may write to the directory',
     ]);
-    expect(extractValue(sendRequest(secondProcess, GET))).toBe('1');
+    expect(extractValue(sendRequest(secondProcess, GET_REQUEST))).toBe('1');
     expect(sendRequest(secondProcess, putRequest('3'))).toMatchObject({ kind: 'done' });
   });
 });

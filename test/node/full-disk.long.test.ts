@@ -1,4 +1,7 @@
-/** Checks that a full disk stops no node. Votes and acknowledgements wait for space, and the node continues without a restart. */
+/**
+ * Checks that a node survives a full disk. It delays its votes and acknowledgements until there is space, and then continues
+ * without a restart.
+ */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -7,10 +10,10 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { SoloNode, withoutHandshakes, createPutEntries, createSnapshotPart } from './solo.ts';
+import { SoloNode, omitHellosAndAlarms, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const GET: Request = createGetRequest('before');
+const GET_BEFORE_KEY: Request = createGetRequest('before');
 const putRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Returns the texts of the node's new disk events. */
@@ -39,14 +42,14 @@ describe('Node without space for its log', () => {
     const solo = new SoloNode().completeHandshakes();
     fillDisk(solo.fs, 20);
     solo.deliverRaft(3, { kind: 'vote', term: 2, isPreVote: false, last: { index: 9, term: 1 } });
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     expect(solo.node.status().storage).toBe('full');
     const fullDiskEvent =
-      'cannot write, the disk is full: it acknowledges nothing until it can, and serves reads; make room';
+      'cannot write, the disk is full: it still serves reads, but acknowledges no writes for now; make room';
     expect(takeDiskEvents(solo)).toEqual([fullDiskEvent]);
     solo.fs.capacityBytes = Infinity;
     const grantedVote = { message: { kind: 'voteReply', granted: true, term: 2, to: 3 } };
-    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([grantedVote]);
+    expect(omitHellosAndAlarms(solo.runTurns(200))).toMatchObject([grantedVote]);
     expect(solo.node.status()).toMatchObject({ storage: 'ok', raft: { vote: 3 } });
     expect(takeDiskEvents(solo)).toEqual(['can write again: the waiting writes are on disk']);
   });
@@ -55,10 +58,10 @@ describe('Node without space for its log', () => {
     const solo = new SoloNode().completeHandshakes();
     fillDisk(solo.fs, 20);
     solo.deliverRaft(2, append);
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     expect(solo.node.deadlineMs).toBeLessThanOrEqual(solo.nowMs + 200);
     solo.fs.capacityBytes = Infinity;
-    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 2 } }]);
+    expect(omitHellosAndAlarms(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 2 } }]);
     const restarted = new SoloNode({ fs: solo.fs, seed: 2 });
     expect(restarted.node.status().raft.last).toEqual({ index: 2, term: 1 });
   });
@@ -67,13 +70,13 @@ describe('Node without space for its log', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     solo.deliverRaft(2, append);
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     solo.fs.intercept = undefined;
-    expect(withoutHandshakes(solo.runTurns(1000))).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns(1000))).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
   });
 
-  test('bounds the number of waiting writes, by keeping only the newest of consecutive hard states', () => {
+  test('keeps only the newest of consecutive hard states, so that the queue of unwritten records stays bounded', () => {
     const solo = new SoloNode().completeHandshakes();
     fillDisk(solo.fs);
     for (let term = 1; term <= 6000; term++) {
@@ -86,7 +89,7 @@ describe('Node without space for its log', () => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', raft: { term: 6000 } });
   });
 
-  test('writes the first record of a new segment on the next attempt, if only the segment header fitted', () => {
+  test('still writes the first record of a new segment if only the segment header fit on the first attempt', () => {
     const solo = new SoloNode({ segmentBytesMax: 60 }).completeHandshakes();
     const countSegments = (): number => solo.fs.list('data/wal').length;
     solo.deliverRaft(2, append);
@@ -101,18 +104,19 @@ describe('Node without space for its log', () => {
       round: 2,
     };
     solo.deliverRaft(2, nextAppend);
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     expect(countSegments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
-    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
-    // The type is at offset 8 of the record, which follows the segment header.
+    expect(omitHellosAndAlarms(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+    // The record follows the 24-byte segment header, and its type is at offset 8. A new segment must begin with a record of type
+    // 2, which says where the log continues.
     const firstRecordType = solo.fs.peekFile('data/wal/000002.wal')[24 + 8];
     expect(firstRecordType, 'type of the first record').toBe(2);
   });
 });
 
 describe('Node without space for a snapshot', () => {
-  test('aborts its own snapshot and retries it, while the log continues', () => {
+  test('aborts creating a snapshot and retries later, and keeps accepting writes meanwhile', () => {
     const solo = new SoloNode({ snapshotEntries: 10, voters: [1] });
     solo.runTurns(10_000);
     for (let i = 0; i < 12; i++) solo.submit(putRequest(`k${i}`));
@@ -152,7 +156,7 @@ describe('Node without space for a snapshot', () => {
 });
 
 describe('a cluster with a full disk', () => {
-  test('a single node rejects writes with a definite error, serves reads, and continues once there is space', () => {
+  test('a single node rejects writes with storage_full, serves reads, and continues once there is space', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 5 });
     expect(network.submitAndWait(1, putRequest('before')).kind).toBe('done');
     const host = network.host(1);
@@ -163,9 +167,10 @@ describe('a cluster with a full disk', () => {
       kind: 'error',
       code: 'storage_full',
     });
-    expect(extractValue(network.submitAndWait(1, GET))).toBe('v'.repeat(300));
+    expect(extractValue(network.submitAndWait(1, GET_BEFORE_KEY))).toBe('v'.repeat(300));
     expect(host.running.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
-    // The pending write was proposed before the node knew that its disk is full, so it is still applied later.
+    // The pending write was proposed before the node knew that its disk was full. Its outcome is reported as unknown, and it is
+    // applied once there is space.
     expect(pendingWrite.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 300);
@@ -174,7 +179,7 @@ describe('a cluster with a full disk', () => {
     expect(network.submitAndWait(1, putRequest('after')).kind).toBe('done');
   });
 
-  test('its leader hands over to another node, and then follows without a restart', () => {
+  test('a leader with a full disk hands over leadership, and catches up as a follower without a restart once there is space', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 6 });
     network.runUntilElected();
     const fullNode = network.leader?.id ?? 0;
@@ -182,7 +187,7 @@ describe('a cluster with a full disk', () => {
     expect(network.submitAndWait(fullNode, putRequest('before')).kind).toBe('done');
     const host = network.host(fullNode);
     fillDisk(host.fs, 100);
-    expect(network.submitAndWait(fullNode, putRequest('by the disks of others')).kind).toBe('done');
+    expect(network.submitAndWait(fullNode, putRequest('committed by followers')).kind).toBe('done');
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== fullNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
     for (let i = 0; i < 20; i++) expect(network.submitAndWait(otherNode, putRequest(`k${i}`)).kind).toBe('done');
@@ -217,13 +222,13 @@ function createNodeWithSnapshot(shouldFail: (call: Call) => boolean): SoloNode {
   const solo = new SoloNode().completeHandshakes();
   solo.fs.intercept = (call) => (shouldFail(call) ? { kind: 'error', errno: 'ENOSPC' } : undefined);
   solo.deliver(2, createSnapshotPart(1, { index: 30, term: 1 }));
-  expect(withoutHandshakes(solo.runTurns()).filter(({ kind }) => kind !== 'snapshotAck')).toEqual([]);
+  expect(omitHellosAndAlarms(solo.runTurns()).filter(({ kind }) => kind !== 'snapshotAck')).toEqual([]);
   expect(solo.node.status().storage).toBe('full');
   return solo;
 }
 
 /** Creates a cluster whose third node was down for so long that it needs a snapshot, but has no space to install it. */
-function createWaitingCluster(storage: StorageChoice): NodeNetwork {
+function createClusterWithBlockedInstall(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({ nodes: 3, seed: 8, storage, snapshotEntries: 30, trailingEntries: 5 });
   expect(network.runUntil(() => network.leader !== undefined && network.leader.id !== 3, 5000)).toBe(true);
   network.crash(3);
@@ -237,7 +242,7 @@ function createWaitingCluster(storage: StorageChoice): NodeNetwork {
 
 describe('Node without space to install a received snapshot', () => {
   test.each(BOTH_ENGINES)('waits for space, and continues without a restart (%j)', (storage) => {
-    const network = createWaitingCluster(storage);
+    const network = createClusterWithBlockedInstall(storage);
     const node = network.host(3).running;
     expect(node.status()).toMatchObject({ snapshotIndex: 0, raft: { applied: 0 } });
     // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without it.
@@ -255,8 +260,8 @@ describe('Node without space to install a received snapshot', () => {
     expect(node.stateHash).toBe(network.leader?.running.stateHash);
   });
 
-  test.each(BOTH_ENGINES)('loses nothing if the power fails in the meantime (%j)', (storage) => {
-    const network = createWaitingCluster(storage);
+  test.each(BOTH_ENGINES)('loses nothing if the power fails while it waits for space (%j)', (storage) => {
+    const network = createClusterWithBlockedInstall(storage);
     network.cutPower(3, 'worst');
     network.host(3).fs.intercept = undefined;
     expect(network.start(3)).toBe(true);
@@ -272,10 +277,10 @@ describe('Node without space to install a received snapshot', () => {
     const prev = { index: 30, term: 1 };
     const entries = createPutEntries(1, 31, 32);
     solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 32, round: 1 });
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     expect(solo.node.status().raft).toMatchObject({ applied: 0, commit: 32 });
     solo.fs.intercept = undefined;
-    const sentEnvelopes = withoutHandshakes(solo.runTurns(200));
+    const sentEnvelopes = omitHellosAndAlarms(solo.runTurns(200));
     expect(sentEnvelopes).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({
       snapshotIndex: 30,
@@ -289,8 +294,8 @@ describe('Node without space to install a received snapshot', () => {
     for (let failingCall = 1, hasTriedEveryCall = false; !hasTriedEveryCall; failingCall++) {
       const solo = new SoloNode().completeHandshakes();
       let callsUntilFailure = failingCall;
-      // Syncs are never made to fail, because that would stop the node for good. Only a directory sync may fail, and only with
-      // EMFILE.
+      // A failed sync stops the node permanently, so this test injects no error there. The exception is EMFILE in a directory
+      // sync, which only means that the directory could not be opened.
       solo.fs.intercept = ({ kind }) =>
         kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --callsUntilFailure === 0
           ? { kind: 'error', errno }
@@ -313,14 +318,14 @@ describe('Node without space to install a received snapshot', () => {
     const solo = createNodeWithSnapshot(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
     expect(solo.node.status()).toMatchObject({ snapshotIndex: 30, raft: { applied: 30 } });
     solo.fs.intercept = undefined;
-    const sentEnvelopes = withoutHandshakes(solo.runTurns(200));
+    const sentEnvelopes = omitHellosAndAlarms(solo.runTurns(200));
     expect(sentEnvelopes).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
     expect(new SoloNode({ fs: solo.fs, seed: 2 }).node.status().raft.first).toBe(31);
   });
 
   test('stops permanently if the directory cannot be synced, even with ENOSPC', () => {
-    const network = createWaitingCluster({ kind: 'memory' });
+    const network = createClusterWithBlockedInstall({ kind: 'memory' });
     const node = network.host(3).running;
     network.host(3).fs.intercept = (call) =>
       call.kind === 'syncDirectory' ? { kind: 'error', errno: 'ENOSPC' } : undefined;
@@ -330,7 +335,7 @@ describe('Node without space to install a received snapshot', () => {
 });
 
 describe('a restart on a full disk', () => {
-  test.each(BOTH_ENGINES)('succeeds, and the node follows again once there is space (%j)', (storage) => {
+  test.each(BOTH_ENGINES)('succeeds, and the node catches up with the leader once there is space (%j)', (storage) => {
     const network = new NodeNetwork({
       nodes: 3,
       seed: 5,

@@ -22,7 +22,7 @@ type Hello = Extract<Envelope, { readonly kind: 'hello' }>;
 
 const INITIAL_CONFIG = bootstrapConfig([1, 2, 3]);
 
-/** Creates the handshakes of node 1 for a given configuration. */
+/** Creates the `Handshakes` of node 1. `options.index` is the log index of `options.config`. */
 function openHandshakes(
   fs: FileSystem,
   options: { readonly voters?: readonly number[]; readonly config?: Config; readonly index?: number } = {},
@@ -61,7 +61,10 @@ function remove(node: number): MemberChange {
   return { kind: 'remove', node };
 }
 
-/** Creates the boot ids of a directory that was started once with each of these run ids. */
+/**
+ * Creates the boot ids of a data directory on which one process after another has started. Each argument is the random run id of
+ * one process.
+ */
 function createBootIds(...runs: readonly number[]): readonly BootId[] {
   return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
 }
@@ -83,7 +86,7 @@ function createDurableDisk(): CrashFileSystem {
 }
 
 describe('an initial member that lost its disk', () => {
-  test('is rejected even by nodes that it never connected to before', () => {
+  test('is rejected even by nodes that it never connected to before, unless it was removed and added again', () => {
     const joiningHello = { ...createHello(2), initialMembers: [] };
     expect(getRejectReason(openHandshakes(createDurableDisk()), 2, joiningHello)).toMatch(
       /^n2 is on a new data directory/,
@@ -115,7 +118,7 @@ describe('an initial member that lost its disk', () => {
 });
 
 describe('Handshakes', () => {
-  test('sends hellos to every peer until both sides have accepted one', () => {
+  test('keeps sending hellos to a peer until each side has accepted the other’s hello', () => {
     const handshakes = openHandshakes(createDurableDisk());
     expect(handshakes.takeDuePeers(0)).toEqual([2, 3]);
     expect(handshakes.isAccepted(2)).toBe(false);
@@ -166,7 +169,7 @@ describe('Handshakes', () => {
     expect(handshakes.getConnectionNumber(2)).not.toBe(previousNumber);
   });
 
-  test('marks the reason for a rejection as new only once, however often the peer connects', () => {
+  test('sets isNew only when the reason for a rejection changes, however often the peer reconnects', () => {
     const handshakes = openHandshakes(createDurableDisk());
     const isNewFlags = [1, 2, 3].map((attempt) => {
       handshakes.onConnected(2);
@@ -187,7 +190,7 @@ describe('Handshakes', () => {
     [
       'that was started with other initial members',
       { initialMembers: [2, 3] },
-      'n2 was started as one of n2 n3, but this cluster began with n1 n2 n3',
+      'n2 was started with the initial members n2 n3, but this cluster began with n1 n2 n3',
     ],
     [
       'with another engine',
@@ -221,7 +224,7 @@ describe('Handshakes', () => {
     const handshakes = openHandshakes(disk);
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
-    // The peer is wiped while its handshake is still valid.
+    // The peer loses its data directory while it is accepted. Its next hello must revoke the acceptance.
     expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBeDefined();
     expect(handshakes.isAccepted(2)).toBe(false);
   });
@@ -231,13 +234,14 @@ describe('Handshakes', () => {
     const handshakes = openHandshakes(fs);
     for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
       expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
-    // The copy was made during the second boot, whose run id is 4. It is then started zero, one or five times.
+    // The copy was made while the second process (run id 4) was running. The three lists are its boot ids after zero, one and
+    // five further starts.
     for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
       for (const instance of [handshakes, openHandshakes(fs.copy())]) {
         instance.onConnected(2);
         expect(getRejectReason(instance, 2, { ...createHello(2), bootIds })).toBe(
-          'n2 runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ' +
-            'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
+          'n2 runs on an old copy of its data directory, or two processes use its id. An old copy lacks its latest votes and acknowledgements: ' +
+            'stop it, and if there is no newer copy, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(instance.isAccepted(2)).toBe(false);
         expect(instance.listProblems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
@@ -251,7 +255,7 @@ describe('Handshakes', () => {
     expect(handshakes.listProblems(0)).toEqual([]);
   });
 
-  test('rejects a copy of a directory whose boot id has a lower age counter than this node has seen', () => {
+  test('rejects a copy of a directory that was made before the last counter increment that this node has seen in the boot id', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, { ...createHello(2), bootIds: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.onConnected(2);
@@ -264,14 +268,14 @@ describe('Handshakes', () => {
     ).toBeUndefined();
   });
 
-  test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
+  test('accepts a peer that has restarted so often that it has dropped the last boot id that this node saw', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, { ...createHello(2), bootIds: createBootIds(3, 4) });
     const bootIds = createBootIds(3, 4, 5, 6).slice(2);
     expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
   });
 
-  test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
+  test('accepts a restarted peer while this node’s disk is full, and records the peer’s boot id once there is space', () => {
     const fs = createDurableDisk();
     const handshakes = openHandshakes(fs);
     handshakes.handleHello(2, { ...createHello(2), bootIds: createBootIds(3) });
@@ -289,14 +293,14 @@ describe('Handshakes', () => {
     ).toBeDefined();
   });
 
-  test('reports a second process that uses the id of a running node, and forgets it after a while', () => {
+  test('reports a second process that uses the id of a running node, and stops reporting it after a while', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
     expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNew: false });
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.listProblems(3000)).toEqual([
-      'It refuses a second n2: n2 runs twice: stop the one on a copy of the data directory, or give it an id of its own',
+      'It refuses a second n2: n2 is used by two processes. Stop the one that has a copy of the data directory, or give it an id of its own',
     ]);
     expect(handshakes.listProblems(20_000)).toEqual([]);
   });
@@ -415,7 +419,7 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(restarted, 4, joiningHello)).toBeUndefined();
   });
 
-  test('does not record a late hello from a replaced machine as that of the new one', () => {
+  test('does not record the directory in a stale hello from a replaced machine as the directory of its replacement', () => {
     const config = applyChanges([
       [10, remove(2)],
       [20, { kind: 'addLearner', node: 2, address: '' }],
@@ -433,7 +437,7 @@ describe('Handshakes during membership changes', () => {
   test('forgets the directory of a member that was removed and added again', () => {
     const fs = createDurableDisk();
     openHandshakes(fs).handleHello(2, createHello(2, 'first'));
-    // A node that missed both the removal and the addition sees only that the member was added at another index.
+    // This node missed both the removal and the addition. It can tell only from the changed log index at which node 2 was added.
     const restarted = openHandshakes(fs, {
       config: applyChanges([
         [10, remove(2)],
@@ -454,7 +458,7 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toContain('a new data directory');
   });
 
-  test('tells a node of its removal only once that is committed, and logs it once', () => {
+  test('tells a node of its removal only after the removal is committed, and sets isNew only the first time', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
@@ -487,12 +491,12 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 10 })).toBeUndefined();
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, true);
     expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 10 })).toContain('no longer a member');
-    // An intended removal is not a problem.
+    // A removal is intentional, so it is not listed among the node's problems.
     expect(handshakes.listProblems(0)).toEqual([]);
     expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 11 })).toBeUndefined();
   });
 
-  test('accepts a node whose addition this node does not know yet, and records nothing', () => {
+  test('accepts a node that was added at a log index that this node has not reached, and does not record its directory', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2, 'first'));
     expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), addedAtIndex: 20 })).toBeUndefined();
@@ -501,11 +505,11 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
-  test('counts a rejection from a member with a newer configuration, and ignores it if the configuration is older', () => {
+  test('considers itself rejected only if the rejecting member has a newer configuration', () => {
     const rejection = { kind: 'rejection', reason: 'go', configIndex: 5, runId: 5 } as const;
     const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
     expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
-    // Without a handshake, the peer may belong to another cluster.
+    // The rejection does not count before the handshake, because the peer may belong to another cluster.
     expect(nodeBehind.isRejected).toBe(false);
     nodeBehind.handleHello(2, createHello(2));
     expect(nodeBehind.isRejected).toBe(true);
@@ -529,7 +533,7 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.takeDuePeers(21_000)).toContain(7);
   });
 
-  test('tracks a bounded number of non-members, and every member', () => {
+  test('forgets the oldest non-members when there are too many, but never forgets a member', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     for (let id = 100; id < 300; id++) handshakes.handleHello(id, { ...createHello(id), initialMembers: [] });

@@ -19,8 +19,8 @@ const SNAPSHOT_NAME = `snapshot-${'1000'.padStart(20, '0')}.jsonl`;
 
 /** Records the messages and events of the nodes that concern snapshots. */
 export class SnapshotObserver {
-  /** The bytes of snapshot parts that were sent to each node. */
-  readonly partBytes: Map<number, number> = new Map();
+  /** The total size of the snapshot parts that were sent to each node, by node id. */
+  readonly sentSnapshotBytes: Map<number, number> = new Map();
   readonly transferOutcomes: string[] = [];
   /** The longest time between two heartbeats from a leader to the same node. */
   longestHeartbeatGapMs = 0;
@@ -42,7 +42,7 @@ export class SnapshotObserver {
 
   #recordMessage(network: NodeNetwork, { from, to, envelope }: InFlightMessage): void {
     if (envelope.kind === 'snapshotPart') {
-      this.partBytes.set(to, (this.partBytes.get(to) ?? 0) + envelope.bytes.length);
+      this.sentSnapshotBytes.set(to, (this.sentSnapshotBytes.get(to) ?? 0) + envelope.bytes.length);
     } else if (envelope.kind === 'snapshotAck') this.onAck(envelope.offset);
     else if (envelope.kind === 'snapshotEnd') this.transferOutcomes.push(envelope.outcome);
     else if (envelope.kind === 'raft' && envelope.message.kind === 'heartbeat') {
@@ -58,8 +58,8 @@ export class SnapshotObserver {
 }
 
 /**
- * Nodes 1 and 2 start with the same snapshot of `keyCount` keys with values of `valueBytes` each. Node 3 is new, and starts
- * empty.
+ * Starts a cluster in which nodes 1 and 2 have the same snapshot, and node 3 is empty. The snapshot has `keyCount` keys, each
+ * with a value of `valueBytes` bytes.
  */
 export function startWithSnapshot(
   options: Partial<NodeNetworkOptions> & { readonly keyCount: number; readonly valueBytes: number },
@@ -100,14 +100,14 @@ export function isInstalled(network: NodeNetwork): boolean {
   return network.host(3).isUp && network.host(3).running.status().snapshotIndex >= 1000;
 }
 
-/** Returns the replication mode that the leader `host` uses for node 3. */
-export function getThirdNodeMode(host: TestNode): string | undefined {
+/** Returns the state of node 3's replication progress on the leader `host`, such as probe or snapshot. */
+export function getNode3ReplicationMode(host: TestNode): string | undefined {
   return host.running.status().raft.peers.find(({ id }) => id === 3)?.mode;
 }
 
 /** Runs until at least `bytes` of the snapshot have been sent to node 3. */
 export function runUntilBytesSent(network: NodeNetwork, observer: SnapshotObserver, bytes: number): void {
-  expect(network.runUntil(() => (observer.partBytes.get(3) ?? 0) >= bytes, 20_000)).toBe(true);
+  expect(network.runUntil(() => (observer.sentSnapshotBytes.get(3) ?? 0) >= bytes, 20_000)).toBe(true);
 }
 
 export function degradeLinks(network: NodeNetwork, condition: Parameters<NodeNetwork['link']>[2]): void {
@@ -124,6 +124,6 @@ export function expectTransferDespiteLosses(keyCount: number): void {
   expect(totalBytes).toBeGreaterThan(keyCount * 65_536);
   expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
   expect(observer.longestHeartbeatGapMs).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
-  // The parts that were in flight after a lost part are sent again.
-  expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 2);
+  // After a loss, the parts that were in flight are sent again. Even so, less than twice the size of the snapshot must be sent.
+  expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes * 2);
 }

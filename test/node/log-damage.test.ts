@@ -64,7 +64,7 @@ function reopen(fs: CrashFileSystem, canRestoreFromPeers = true): ReturnType<typ
   return recovered;
 }
 
-/** Writes and syncs the entries `from` to `to` of a term. A `segmentBytesMax` of 1 begins a new segment. */
+/** Writes and syncs the entries `from` to `to` of a term. Pass 1 as `segmentBytesMax` to put them into a new segment. */
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
   const write = { after: from - 1, entries: createPutEntries(term, from, to) };
   const hardState = { term, vote: 0, commit: 0 };
@@ -109,7 +109,7 @@ describe('LogStore.open() of a damaged log', () => {
     ]);
   });
 
-  test('forgets the loss once the entries are restored', () => {
+  test('deletes its record of the lost entries once they are restored', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 1);
     reopen(fs);
@@ -124,7 +124,7 @@ describe('LogStore.open() of a damaged log', () => {
     expect(fs.exists('data/lost.json')).toBe(false);
   });
 
-  test('does not carry a repaired loss over to the next loss', () => {
+  test('reports only the new loss if the log is damaged again after a repair', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 3);
     const checkpoints = { position: { index: 0, term: 0 } };
@@ -142,7 +142,7 @@ describe('LogStore.open() of a damaged log', () => {
   });
 
   test.each([1, 2, 3])(
-    'drops overwritten entries of term %i that reappear after the snapshot when the overwriting record is damaged',
+    'does not revive overwritten entries of term %i when the record that overwrote them is damaged',
     (term) => {
       const fs = createDisk();
       const checkpoints = { position: { index: 0, term: 0 } };
@@ -165,33 +165,36 @@ describe('LogStore.open() of a damaged log', () => {
     },
   );
 
-  test.each([2, 3, 4])('keeps the entries after the snapshot during a repair, with commit index %i', (commit) => {
-    const fs = createDiskWithFourEntries();
-    damageRecord(fs, 1);
-    const checkpoints = { position: { index: 0, term: 0 } };
-    const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-    // The leader sends entries of term 2. The lost log ended in term 3, so they do not complete the repair. Entry 3 begins a new
-    // segment.
-    for (let index = 2; index <= 4; index++) {
-      const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
-      const write = { after: index - 1, entries: createPutEntries(2, index, index) };
-      store.write(
-        { seq: index, mark: { acceptedTerm: 3, index }, hardState, append: write },
-        index === 3 ? 1 : Infinity,
-      );
-    }
-    checkpoints.position = { index: 2, term: 2 };
-    store.compact(2);
-    store.close();
-    expect(fs.list('data/wal')).toEqual(['000002.wal']);
-    const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-    opened.store.close();
-    expect(opened.recovered).toMatchObject({
-      hardState: { commit },
-      entries: [{ index: 3 }, { index: 4 }],
-      lostLog: { term: 3 },
-    });
-  });
+  test.each([2, 3, 4])(
+    'keeps the entries after the snapshot when it restarts in the middle of a repair, with commit index %i',
+    (commit) => {
+      const fs = createDiskWithFourEntries();
+      damageRecord(fs, 1);
+      const checkpoints = { position: { index: 0, term: 0 } };
+      const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
+      // The leader sends entries of term 2. The node was in term 3 when it lost entries, so these do not complete the repair. Entry
+      // 3 begins a new segment.
+      for (let index = 2; index <= 4; index++) {
+        const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
+        const write = { after: index - 1, entries: createPutEntries(2, index, index) };
+        store.write(
+          { seq: index, mark: { acceptedTerm: 3, index }, hardState, append: write },
+          index === 3 ? 1 : Infinity,
+        );
+      }
+      checkpoints.position = { index: 2, term: 2 };
+      store.compact(2);
+      store.close();
+      expect(fs.list('data/wal')).toEqual(['000002.wal']);
+      const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
+      opened.store.close();
+      expect(opened.recovered).toMatchObject({
+        hardState: { commit },
+        entries: [{ index: 3 }, { index: 4 }],
+        lostLog: { term: 3 },
+      });
+    },
+  );
 
   test('loses nothing more if the power is cut at any file system call of the repair', () => {
     for (let callNumber = 1; ; callNumber++) {

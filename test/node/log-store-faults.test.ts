@@ -66,7 +66,8 @@ class Workload {
     const recoveredEntries = formatLog(recovered);
     const { index } = recovered.base;
     const expectedEntries = this.durableEntries.filter((name) => Number(name.split('@')[0]) > index);
-    // The last write may have reached the disk although its sync did not return, and may then have truncated durable entries.
+    // The last write may have reached the disk although its sync did not return. It may have truncated durable entries, so only
+    // the term is checked in that case.
     if (recovered.hardState.term > this.durableHardState.term) {
       expect(recovered.hardState.term).toBe(this.durableHardState.term + 1);
       return;
@@ -96,22 +97,22 @@ describe('LogStore when a file system call fails', () => {
 
   test.each(faults)('reports the error, and loses nothing that was synced: $kind $errno', (fault) => {
     let failureCount = 0;
-    for (let call = 1; call <= callCount; call++) {
+    for (let callNumber = 1; callNumber <= callCount; callNumber++) {
       const workload = new Workload(createDisk());
       const callsBefore = workload.fs.callCount;
-      workload.fs.intercept = (each) => {
-        if (each.number !== callsBefore + call) return undefined;
-        if (fault.kind === 'dropPages' && each.kind !== 'sync') return undefined;
-        return fault.kind === 'shortWrite' && each.kind !== 'write' ? undefined : fault;
+      workload.fs.intercept = (fsCall) => {
+        if (fsCall.number !== callsBefore + callNumber) return undefined;
+        if (fault.kind === 'dropPages' && fsCall.kind !== 'sync') return undefined;
+        return fault.kind === 'shortWrite' && fsCall.kind !== 'write' ? undefined : fault;
       };
       try {
         workload.run();
       } catch (error) {
-        expect(error, `call ${call}`).toBeInstanceOf(StorageError);
+        expect(error, `call ${callNumber}`).toBeInstanceOf(StorageError);
         failureCount += 1;
       }
       workload.fs.intercept = undefined;
-      const disk = call % 2 === 0 ? workload.fs.crash(new Random(call)) : workload.fs;
+      const disk = callNumber % 2 === 0 ? workload.fs.crash(new Random(callNumber)) : workload.fs;
       workload.check(recover(disk));
       // A second recovery must succeed too.
       workload.check(recover(disk));
@@ -120,10 +121,10 @@ describe('LogStore when a file system call fails', () => {
   });
 
   test('loses nothing that was synced when the power fails', () => {
-    for (let call = 1; call <= callCount; call++) {
+    for (let callNumber = 1; callNumber <= callCount; callNumber++) {
       const workload = new Workload(createDisk());
-      workload.fs.intercept = failNthCall(workload.fs.callCount + call, { kind: 'powerCut' });
-      expect(() => workload.run(), `call ${call}`).toThrow(PowerCut);
+      workload.fs.intercept = failNthCall(workload.fs.callCount + callNumber, { kind: 'powerCut' });
+      expect(() => workload.run(), `call ${callNumber}`).toThrow(PowerCut);
       for (let seed = 1; seed <= 3; seed++) workload.check(recover(workload.fs.crash(new Random(seed))));
     }
   });

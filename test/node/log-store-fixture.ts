@@ -25,6 +25,7 @@ export function createDisk(): CrashFileSystem {
 }
 
 export interface RecoveredState extends RecoveredLog {
+  /** The position of the newest snapshot. The recovered entries follow it. */
   readonly base: LogPosition;
   readonly snapshot: Checkpoint | undefined;
 }
@@ -72,12 +73,12 @@ export class Replica {
   }
 
   compact(index: number): void {
-    this.compactSlice(index);
+    this.compactOneSegment(index);
     while (this.#log.hasSegmentsToRemove) this.#log.removeNextSegment();
   }
 
   /** Removes at most one segment that ends at or before `index`, and returns whether there is more to remove. */
-  compactSlice(index: number): boolean {
+  compactOneSegment(index: number): boolean {
     this.#log.compact(index);
     return this.#log.hasSegmentsToRemove;
   }

@@ -56,7 +56,7 @@ describe('LogStore', () => {
     expect(store.snapshotIndex).toBe(0);
   });
 
-  test('keeps hard state and entries through a power cut, and nothing that was not synced', () => {
+  test('keeps the synced hard state and entries after a power cut, and loses what was not synced', () => {
     const fs = createDisk();
     const { store } = openReplica(fs);
     append(store, 1, 1, 3, { term: 1, vote: 3, commit: 0 });
@@ -68,7 +68,7 @@ describe('LogStore', () => {
     expect(formatLog(recovered)).toEqual(formatRange(1, 1, 3));
   });
 
-  test('repeats the last hard state in a write that has none', () => {
+  test('keeps the previous hard state if a write contains only entries', () => {
     const fs = createDisk();
     const { store } = openReplica(fs);
     store.write(createWrite({ hardState: { term: 7, vote: 3, commit: 0 } }));
@@ -132,12 +132,12 @@ describe('LogStore', () => {
     store.saveSnapshot({ index: 90, term: 1 }, CONFIG, []);
     const segmentsBefore = fs.list('data/wal');
     expect(segmentsBefore.length).toBeGreaterThan(15);
-    expect(store.compactSlice(90)).toBe(true);
+    expect(store.compactOneSegment(90)).toBe(true);
     expect(fs.list('data/wal')).toEqual(segmentsBefore.slice(1));
     const crashedDisk = crashWorstCase(fs);
     const { store: reopened, recovered } = openReplica(crashedDisk, 300);
     expect(formatLog(recovered)).toEqual(formatRange(1, 91, 100));
-    expect(reopened.compactSlice(90)).toBe(true);
+    expect(reopened.compactOneSegment(90)).toBe(true);
     reopened.compact(90);
     expect(crashedDisk.list('data/wal').length).toBeLessThan(segmentsBefore.length / 2);
     expect(formatLog(recover(crashWorstCase(crashedDisk)))).toEqual(formatRange(1, 91, 100));
@@ -167,7 +167,7 @@ describe('LogStore', () => {
   });
 
   test.each(['a crash', 'a full disk'])(
-    'compaction keeps the term and the vote, even if %s has left the newest segment without a record',
+    'compaction keeps the term and the vote, even if the newest segment has no record after %s',
     (cause) => {
       let fs = createDisk();
       let { store } = openReplica(fs, 100);
@@ -215,7 +215,7 @@ describe('LogStore', () => {
     },
   );
 
-  test('compaction goes no further than the snapshot', () => {
+  test('refuses to compact beyond the snapshot, or to save a snapshot at the same index again', () => {
     const { store } = openReplica(createDisk());
     append(store, 1, 1, 5);
     store.saveSnapshot({ index: 3, term: 1 }, CONFIG, []);
@@ -227,7 +227,7 @@ describe('LogStore', () => {
     { keepLog: true, expectedLog: ['4@1', '5@1', '6@1'] },
     { keepLog: false, expectedLog: ['4@1'] },
   ])(
-    'restarts the log after an installed snapshot, and keeps the later entries if keepLog is set: $keepLog',
+    'resets the log to begin after an installed snapshot, and keeps the later entries only with keepLog (keepLog: $keepLog)',
     ({ keepLog, expectedLog }) => {
       const fs = createDisk();
       const { store } = openReplica(fs);
@@ -243,7 +243,7 @@ describe('LogStore', () => {
     },
   );
 
-  test('the record that restarts the log after a snapshot stays in effect across later segments', () => {
+  test('a log that was reset to a snapshot is still recovered correctly after more segments are written', () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 300);
     append(store, 1, 1, 6);
@@ -256,14 +256,14 @@ describe('LogStore', () => {
     expect(formatLog(recover(crashWorstCase(fs)))).toEqual(formatRange(3, 101, 130));
   });
 
-  describe('a snapshot that was installed just before a crash, and is not recorded in the log yet', () => {
+  describe('a crash after a snapshot is installed, but before the log records the installation', () => {
     const position = { index: 100, term: 3 };
     const hardState = { term: 3, vote: 0, commit: 100 };
 
     test.each([
-      { name: 'is ahead of the log', term: 1, lastIndex: 50 },
-      { name: 'contradicts the log', term: 2, lastIndex: 120 },
-    ])('$name: the log permanently restarts after the snapshot', ({ term, lastIndex }) => {
+      { name: 'the snapshot is ahead of the log', term: 1, lastIndex: 50 },
+      { name: 'the snapshot conflicts with the log', term: 2, lastIndex: 120 },
+    ])('resets the log if $name, and the reset survives another crash', ({ term, lastIndex }) => {
       const fs = createDisk();
       const first = openReplica(fs).store;
       append(first, term, 1, lastIndex, { term, vote: 0, commit: 10 });
@@ -277,7 +277,7 @@ describe('LogStore', () => {
       expect(formatLog(recover(crashWorstCase(disk)))).toEqual(formatRange(3, 101, 105));
     });
 
-    test('keeps the later entries if it agrees with the log', () => {
+    test('keeps the later entries if the snapshot matches the log', () => {
       const fs = createDisk();
       const { store } = openReplica(fs);
       append(store, 3, 1, 120, { term: 3, vote: 1, commit: 10 });
@@ -287,7 +287,7 @@ describe('LogStore', () => {
       expect(formatLog(recovered)).toEqual(formatRange(3, 101, 120));
     });
 
-    test('clears the vote if it has a later term than the log', () => {
+    test('clears the vote if the term of the snapshot is later than the stored term', () => {
       const fs = createDisk();
       const { store } = openReplica(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
@@ -308,11 +308,11 @@ describe('LogStore', () => {
     expect(() => openReplica(fs)).toThrow(/the log begins after \d+, but the newest snapshot ends at 0/);
   });
 
-  test('does not report damage if a delayed write appends entries that a checkpoint already covers', () => {
+  test('does not report corruption if a delayed write appends entries that a snapshot already covers', () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 100);
     append(store, 1, 1, 15);
-    // The peers had the next entries on their disks, so those entries were committed, applied and saved in a snapshot.
+    // The peers persisted entries 16 to 18 first, so this node applied them and saved a snapshot before its own write finished.
     store.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(store, 1, 16, 20);
     append(store, 1, 21, 21);

@@ -1,4 +1,4 @@
-/** Tests membership changes on whole nodes in virtual time, from the client's request to the handshake with the new node. */
+/** Tests membership changes on complete nodes in virtual time, from the client's request to the handshake with the new node. */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -14,7 +14,7 @@ import {
   encodeConfig,
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { SoloNode, createHello, withoutHandshakes, createPutEntries } from './solo.ts';
+import { SoloNode, createHello, omitHellosAndAlarms, createPutEntries } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
@@ -27,10 +27,10 @@ function buildConfig(change: MemberChange, index: number, previousConfig: Config
   return leaveJointConfig(next.config);
 }
 
-/** Starts three initial members and elects a leader. Any further nodes wait to be added. */
-function startCluster(seed: number, waitingCount = 0, snapshotEntries = 100_000): NodeNetwork {
+/** Starts three initial members and elects a leader. Also starts `joiningCount` nodes that are not members yet. */
+function startCluster(seed: number, joiningCount = 0, snapshotEntries = 100_000): NodeNetwork {
   const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
-  for (let i = 0; i < waitingCount; i++) cluster.join();
+  for (let i = 0; i < joiningCount; i++) cluster.join();
   cluster.runUntilElected();
   return cluster;
 }
@@ -48,7 +48,7 @@ function changeMembers(cluster: NodeNetwork, node: number, ...changes: readonly 
   }
 }
 
-function set(cluster: NodeNetwork, node: number, key: string, value = `of ${key}`): void {
+function expectPutToSucceed(cluster: NodeNetwork, node: number, key: string, value = `of ${key}`): void {
   expect(cluster.submitAndWait(node, createWriteRequest(createPut(key, value)))).toMatchObject({
     kind: 'done',
   });
@@ -88,15 +88,15 @@ function pickOtherNode(excludedId: number): number {
 }
 
 describe('a membership change', () => {
-  test.each([1, 2, 3])('adds a waiting node, whichever node gets the request: n%i', (node) => {
+  test.each([1, 2, 3])('adds a joining node if the request is sent to n%i', (node) => {
     const cluster = startCluster(node, 1);
-    set(cluster, 1, 'before');
+    expectPutToSucceed(cluster, 1, 'before');
     cluster.run(cluster.nowMs + 2000);
     expect(readStatus(cluster, 4).raft).toMatchObject({ role: 'follower', term: 0, commit: 0 });
     expect(readStatus(cluster, 4).members).toEqual([]);
     expect(changeMembers(cluster, node, add(4)).kind).toBe('ok');
     runUntilVoters(cluster, [1, 2, 3, 4]);
-    set(cluster, 4, 'after');
+    expectPutToSucceed(cluster, 4, 'after');
     expect(extractValue(get(cluster, 4, 'before'))).toBe('of before');
     const members = readStatus(cluster, 4).members.map(({ id, role, address }) => [id, role, address]);
     expect(members).toEqual([
@@ -107,7 +107,7 @@ describe('a membership change', () => {
     ]);
     // The new node counts towards the majority, so one of the others may crash.
     crashAndReelect(cluster, node);
-    set(cluster, 4, 'with three');
+    expectPutToSucceed(cluster, 4, 'with three');
     cluster.crash(pickOtherNode(node));
     expect(cluster.submitAndWait(4, createGetRequest('x'))).toMatchObject({ code: 'unavailable' });
   });
@@ -157,7 +157,7 @@ describe('a membership change', () => {
     expect(changeMembers(cluster, 1, add(5)).kind).toBe('ok');
   });
 
-  test('removes the leader, and still responds to the requests that a follower has forwarded to that leader', () => {
+  test('removes the leader, which still responds to the requests that a follower has forwarded to it', () => {
     for (const seed of [5, 6, 7]) {
       const cluster = startCluster(seed);
       const leader = cluster.runUntilElected().id;
@@ -210,7 +210,7 @@ describe('a membership change', () => {
     runUntilVoters(cluster, [1, 3, 4]);
   });
 
-  test('reaches a node that was away while all members that it knew were replaced', () => {
+  test('reaches a node that was down while all the other members that it knew were replaced', () => {
     const cluster = startCluster(10, 2);
     const offlineNode = pickOtherNode(cluster.runUntilElected().id);
     cluster.crash(offlineNode);
@@ -225,9 +225,9 @@ describe('a membership change', () => {
     runUntilVoters(cluster, voters);
     for (const id of oldMembers) cluster.crash(id);
     cluster.start(offlineNode);
-    // The node's log mentions neither of the two remaining members, and one of them leads.
+    // The node's log mentions neither of the other two members, one of which is now the leader.
     runUntilVoters(cluster, voters);
-    set(cluster, offlineNode, 'awake');
+    expectPutToSucceed(cluster, offlineNode, 'awake');
   });
 
   test('reaches a node through a snapshot, which includes the addresses of all members', () => {
@@ -236,7 +236,7 @@ describe('a membership change', () => {
     cluster.crash(offlineNode);
     expect(changeMembers(cluster, pickOtherNode(offlineNode), add(4)).kind).toBe('ok');
     runUntilVoters(cluster, [1, 2, 3, 4]);
-    for (let i = 0; i < 60; i++) set(cluster, 4, 'k', `${i}`);
+    for (let i = 0; i < 60; i++) expectPutToSucceed(cluster, 4, 'k', `${i}`);
     expect(cluster.runUntil(() => readStatus(cluster, cluster.runUntilElected().id).raft.first > 20, 5000)).toBe(true);
     cluster.start(offlineNode);
     runUntilVoters(cluster, [1, 2, 3, 4]);
@@ -250,14 +250,14 @@ describe('a membership change', () => {
 });
 
 describe('a leadership transfer', () => {
-  test('makes the named node leader, whichever node gets the request', () => {
+  test('makes the target the leader, whichever node receives the request', () => {
     const cluster = startCluster(18);
     for (const [contactNode, to] of [
       [1, 3],
       [1, 2],
       [2, 1],
       [3, 3],
-      // The target already leads, as in a retry after a lost response.
+      // The target is already the leader, as in a retry after a lost response.
       [1, 3],
     ] as const) {
       expect(cluster.submitAndWait(contactNode, { kind: 'transferLeader', to })).toEqual({
@@ -269,7 +269,7 @@ describe('a leadership transfer', () => {
     }
   });
 
-  test('chooses another node if none is named', () => {
+  test('chooses a target if the request specifies none', () => {
     const cluster = startCluster(19);
     const oldLeader = cluster.runUntilElected().id;
     const reply = cluster.submitAndWait(oldLeader, { kind: 'transferLeader', to: 0 });
@@ -277,7 +277,7 @@ describe('a leadership transfer', () => {
     expect(cluster.runUntilElected().id).not.toBe(oldLeader);
   });
 
-  test('is rejected with a reason', () => {
+  test('fails if the target is not a member, is a learner, or is down', () => {
     const cluster = startCluster(20, 1);
     expect(cluster.submitAndWait(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
     expect(changeMembers(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
@@ -291,14 +291,14 @@ describe('a leadership transfer', () => {
     ).toMatchObject({
       code: 'unknown',
     });
-    set(cluster, cluster.runUntilElected().id, 'goes on');
+    expectPutToSucceed(cluster, cluster.runUntilElected().id, 'goes on');
   });
 });
 
-describe('compact', () => {
+describe('a request to compact the log', () => {
   test('saves a snapshot at once, discards the whole log, and loses nothing', () => {
     const cluster = startCluster(21);
-    for (let i = 0; i < 10; i++) set(cluster, 1, `k${i}`);
+    for (let i = 0; i < 10; i++) expectPutToSucceed(cluster, 1, `k${i}`);
     cluster.run(cluster.nowMs + 200);
     const { commit } = readStatus(cluster, 1).raft;
     expect(cluster.submitAndWait(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
@@ -320,14 +320,14 @@ describe('compact', () => {
 });
 
 describe('a data directory', () => {
-  test('remembers the initial members, even if a later start passes other voters', () => {
+  test('keeps the initial members, even if the node is restarted with a different list of voters', () => {
     const { fs } = new SoloNode();
     const restarted = new SoloNode({ fs, voters: [1] });
     expect(restarted.node.status().raft.config.voters).toEqual([1, 2, 3]);
     restarted.runTurns(10_000);
     expect(restarted.node.status().raft.role).toBe('preCandidate');
-    const waitingNode = new SoloNode({ voters: [] });
-    expect(new SoloNode({ fs: waitingNode.fs }).node.status().raft.config.voters).toEqual([]);
+    const joiningNode = new SoloNode({ voters: [] });
+    expect(new SoloNode({ fs: joiningNode.fs }).node.status().raft.config.voters).toEqual([]);
   });
 });
 
@@ -393,15 +393,15 @@ describe('a node that was removed', () => {
     expect(changeMembers(cluster, leader, add(removedNode)).kind).toBe('ok');
     runUntilVoters(cluster, [1, 2, 3]);
     crashAndReelect(cluster, leader);
-    set(cluster, removedNode, 'again');
+    expectPutToSucceed(cluster, removedNode, 'again');
   });
 });
 
-describe('a node that lost its directory', () => {
+describe('a node that lost its data directory', () => {
   test('is rejected and starts no election until it is removed and added again, and then counts towards the majority', () => {
     const cluster = startCluster(15);
     const leader = cluster.runUntilElected().id;
-    set(cluster, leader, 'a');
+    expectPutToSucceed(cluster, leader, 'a');
     const wipedNode = pickOtherNode(leader);
     cluster.wipe(wipedNode);
     cluster.start(wipedNode);
@@ -415,7 +415,7 @@ describe('a node that lost its directory', () => {
     expect(extractValue(get(cluster, wipedNode, 'a'))).toBe('of a');
     const thirdNode = [1, 2, 3].find((id) => id !== wipedNode && id !== leader) ?? 0;
     crashAndReelect(cluster, thirdNode);
-    set(cluster, leader, 'with it');
+    expectPutToSucceed(cluster, leader, 'with it');
     // If the node loses its directory a second time, it is rejected again.
     cluster.start(thirdNode);
     cluster.wipe(wipedNode);
@@ -424,22 +424,22 @@ describe('a node that lost its directory', () => {
     expect(takeEventTexts(cluster, thirdNode, 'rejectPeer').at(-1)).toContain('new data directory');
   });
 
-  test('is reported with the advice to remove it, or to restore the old directories if too few voters are left', () => {
+  test('is reported with advice to remove it, or to restore the data directories if too few voters are left', () => {
     const cluster = startCluster(5);
     cluster.runUntilElected();
-    const listProblemsAfterLoss = (id: number): string => {
+    const wipeAndReadFirstProblem = (id: number): string => {
       cluster.wipe(id);
       cluster.start(id);
       cluster.run(cluster.nowMs + 5000);
       return cluster.host(1).running.status().problems[0] ?? '';
     };
-    expect(listProblemsAfterLoss(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
-    expect(listProblemsAfterLoss(3)).toMatch(
+    expect(wipeAndReadFirstProblem(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
+    expect(wipeAndReadFirstProblem(3)).toMatch(
       /^Too many voters have lost their data.*: start n2 n3 on their old directories/,
     );
   });
 
-  test('is not credited with an acknowledgement from its earlier boot', () => {
+  test('does not have its match index advanced by an acknowledgement that it sent before the loss', () => {
     const cluster = startCluster(16);
     const leader = cluster.runUntilElected().id;
     const wipedNode = pickOtherNode(leader);
@@ -448,7 +448,7 @@ describe('a node that lost its directory', () => {
       ({ from, to, envelope }) =>
         from === wipedNode && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
     );
-    for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
+    for (let i = 0; i < 50; i++) expectPutToSucceed(cluster, leader, `k${i}`);
     messages.stopHolding();
     const lateMessages = messages.heldMessages.slice(-1);
     expect(lateMessages).toHaveLength(1);
@@ -466,9 +466,9 @@ describe('a node that lost its directory', () => {
   });
 });
 
-describe('hellos', () => {
+describe('hello messages', () => {
   test.each([0, 1, 2, 3, 4, 5, 6])(
-    'stop once the handshake is complete, even if hello %i on a link is lost',
+    'stop once the handshake is complete, even if hello number %i from n1 to n2 is lost',
     (lostIndex) => {
       const cluster = new NodeNetwork({ nodes: 3, seed: 17 });
       let count = 0;
@@ -508,8 +508,8 @@ test('a joining node that has only part of the log does not vote, even if a stal
   joiningNode.runTurns();
   const logStart = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
-  // Node 2 is a stale leader from before the removal of a former member with this id, and mistakes the joining node for that
-  // member.
+  // Node 2 is a stale leader. Its configuration still has a removed member with the same id as the joining node, so it mistakes
+  // the joining node for that member.
   joiningNode.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
   joiningNode.runTurns();
   // Node 3 is the current leader. Its log has nine entries, of which the joining node receives only five.
@@ -525,10 +525,12 @@ test('a joining node that has only part of the log does not vote, even if a stal
   joiningNode.runTurns();
   joiningNode.runTurns(10_000);
   joiningNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 5, term: 1 } });
-  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
+  expect(omitHellosAndAlarms(joiningNode.runTurns())).toMatchObject([
+    { message: { kind: 'voteReply', granted: false } },
+  ]);
 });
 
-/** Connects a node to node 3. Returns the `addedAtIndex` of each hello that it sends. */
+/** Connects the node to node 3, and returns the `addedAtIndex` of each hello that it sends to node 3. */
 function readAddedAtIndexes(solo: SoloNode): readonly number[] {
   solo.node.onConnected(3);
   return solo
@@ -536,7 +538,7 @@ function readAddedAtIndexes(solo: SoloNode): readonly number[] {
     .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.addedAtIndex] : []));
 }
 
-test('a node whose removal is not committed still reports when it was added, because the others may need its log', () => {
+test('a node still reports when it was added while its removal is uncommitted, because its peers may need its log', () => {
   const removedConfig = buildConfig(remove(1), 1, bootstrapConfig([1, 2, 3]));
   const readdedConfig = buildConfig(add(1), 2, removedConfig);
   const removedAgainConfig = buildConfig(remove(1), 3, readdedConfig);
@@ -550,7 +552,7 @@ test('a node whose removal is not committed still reports when it was added, bec
   solo.runTurns();
   expect(readAddedAtIndexes(solo)).toEqual([2]);
   expect(readAddedAtIndexes(new SoloNode({ fs: solo.fs, voters: [] }))).toEqual([2]);
-  // The node is a member now, so both sides restart the handshake.
+  // The node became a member through the first append, which restarted the handshake. Node 2 must therefore send its hello again.
   solo.deliver(2, createHello(2));
   solo.deliverRaft(2, {
     kind: 'append',

@@ -33,7 +33,7 @@ describe('round trips', () => {
     metrics.recordSent(createHeartbeat(2), 150);
     metrics.recordReceived(createReply(1), 170);
     metrics.recordReceived(createReply(2), 180);
-    // Only one heartbeat per peer is timed at once, so the second one is not measured.
+    // Only one heartbeat per peer is timed at a time, so the second one is not measured.
     expect(summarizeRoundTrips(metrics)).toEqual([1, 70]);
   });
 

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { SoloNode, createHello, withoutHandshakes, createPutEntries, createSnapshotPart } from './solo.ts';
+import { SoloNode, createHello, omitHellosAndAlarms, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const FAIL_WITH_EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
@@ -19,7 +19,7 @@ describe('Node with a snapshot from a leader', () => {
     expect(solo.node.status().raft).toMatchObject({ applied: 30, commit: 30 });
   });
 
-  test('stops cleanly if the snapshot cannot be saved while committed entries wait after it', () => {
+  test('stops cleanly if the snapshot cannot be saved while later committed entries are waiting to be applied', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) => (call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined);
     const prev = { index: 0, term: 0 };
@@ -53,7 +53,7 @@ describe('Node with committed entries that the leader lacks', () => {
       round: 1,
     });
     solo.runTurns();
-    const reason = 'entry 2 of term 5 in the log of n3 stands where one of term 1 is committed here';
+    const reason = 'entry 2 of term 5 in the log of n3 conflicts with a committed entry of term 1 on this node';
     const entries = createPutEntries(5, 2, 2);
     solo.deliverRaft(3, {
       kind: 'append',
@@ -77,7 +77,7 @@ describe('Node with committed entries that the leader lacks', () => {
     expect(solo.runTurns(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', reason } });
   });
 
-  test('is reported as stopped by its peers until it works again', () => {
+  test('is reported as stopped by a peer until it restarts', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.deliver(2, { kind: 'alarm', reason: 'its disk failed' }, { kind: 'alarm', reason: 'its disk failed' });
     solo.runTurns();
@@ -94,18 +94,18 @@ describe('Node with committed entries that the leader lacks', () => {
 });
 
 describe('Node whose disk fails', () => {
-  const SET: Request = createWriteRequest(createPut('k', 'v'));
+  const PUT_REQUEST: Request = createWriteRequest(createPut('k', 'v'));
 
   test('grants neither a vote that it could not persist nor any later vote', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = FAIL_WITH_EIO;
     const vote = { kind: 'vote', isPreVote: false, last: { index: 0, term: 0 } } as const;
     solo.deliverRaft(2, { ...vote, term: 1 });
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
     solo.deliverRaft(3, { ...vote, term: 2 });
-    expect(withoutHandshakes(solo.runTurns(5000))).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns(5000))).toEqual([]);
   });
 
   test('acknowledges nothing after a failed sync, and does not retry the sync', () => {
@@ -114,12 +114,12 @@ describe('Node whose disk fails', () => {
     const prev = { index: 0, term: 0 };
     const append = { kind: 'append', term: 1, prev, entries: createPutEntries(1, 1, 2), commit: 2 } as const;
     solo.deliverRaft(2, { ...append, round: 1 });
-    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns())).toEqual([]);
     solo.fs.intercept = undefined;
     const { callCount } = solo.fs;
     solo.deliverRaft(2, { ...append, round: 2 }, { kind: 'heartbeat', term: 1, commit: 2, round: 3 });
     solo.deliver(2, createSnapshotPart(1, { index: 10, term: 1 }));
-    expect(withoutHandshakes(solo.runTurns(5000))).toEqual([]);
+    expect(omitHellosAndAlarms(solo.runTurns(5000))).toEqual([]);
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
     expect(solo.fs.callCount).toBe(callCount);
   });
@@ -127,14 +127,14 @@ describe('Node whose disk fails', () => {
   test('tells each client whether its request may have taken effect', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.becomeLeader();
-    const proposedWrite = solo.submit(SET);
+    const proposedWrite = solo.submit(PUT_REQUEST);
     solo.runTurns();
     const pendingRead = solo.submit(createGetRequest('k'));
     solo.runTurns();
-    const writeDuringFailure = solo.submit(SET);
+    const writeDuringFailure = solo.submit(PUT_REQUEST);
     solo.fs.intercept = FAIL_WITH_EIO;
     solo.runTurns();
-    const writeAfterFailure = solo.submit(SET);
+    const writeAfterFailure = solo.submit(PUT_REQUEST);
     expect(proposedWrite).toMatchObject([{ code: 'unknown' }]);
     expect(pendingRead).toMatchObject([{ code: 'storage_failed' }]);
     expect(writeDuringFailure).toMatchObject([{ code: 'unknown' }]);
@@ -142,23 +142,23 @@ describe('Node whose disk fails', () => {
     expect(solo.submit({ kind: 'status' })).toMatchObject([{ kind: 'status', status: { storage: 'failed' } }]);
   });
 
-  test('responds to forwarded requests, even if the failure was in a snapshot', () => {
+  test('responds to forwarded requests, even if the disk failed while a snapshot was being saved', () => {
     const solo = new SoloNode({ snapshotEntries: 10 }).completeHandshakes();
     const term = solo.becomeLeader();
-    for (let i = 0; i < 10; i++) solo.submit(SET);
+    for (let i = 0; i < 10; i++) solo.submit(PUT_REQUEST);
     solo.runTurns();
     solo.fs.intercept = (call) => (call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined);
-    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
     // The leader's no-op and the ten writes commit, which triggers the snapshot.
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
-    const responses = [...withoutHandshakes(solo.runTurns()), ...withoutHandshakes(solo.runTurns())].filter(
+    const responses = [...omitHellosAndAlarms(solo.runTurns()), ...omitHellosAndAlarms(solo.runTurns())].filter(
       ({ kind }) => kind === 'forwarded',
     );
     expect(solo.node.status().storage).toBe('failed');
     expect(responses).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
   });
 
-  test('stops cleanly if it cannot record a peer', () => {
+  test('stops cleanly if it cannot persist the identity of a peer', () => {
     const solo = new SoloNode();
     solo.fs.intercept = FAIL_WITH_EIO;
     solo.deliver(2, createHello(2));
@@ -174,7 +174,7 @@ describe('Node whose disk fails', () => {
   test('stops cleanly if it cannot read the snapshot that a follower needs', () => {
     const solo = new SoloNode({ snapshotEntries: 10 }).completeHandshakes();
     const term = solo.becomeLeader();
-    for (let i = 0; i < 40; i++) solo.submit(SET);
+    for (let i = 0; i < 40; i++) solo.submit(PUT_REQUEST);
     solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 41, round: 0 });
     for (let i = 0; i < 5; i++) solo.runTurns();
@@ -188,8 +188,8 @@ describe('Node whose disk fails', () => {
 });
 
 /**
- * Waits until a node has saved a snapshot, and lets each write to the file take 3 ms. Returns the elapsed time, and the part of
- * it that the node spent writing.
+ * Runs the node until it has saved a snapshot. Each write to the snapshot file takes 3 ms of virtual time. Returns the total
+ * elapsed time, and the time that the node spent writing.
  */
 function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly busyMs: number } {
   const { snapshotIndex } = solo.node.status();
@@ -231,7 +231,7 @@ describe('Node and its snapshots', () => {
 });
 
 describe('Node and many committed entries', () => {
-  test('applies at most 4,096 of them per turn, and stays awake until all are applied', () => {
+  test('applies at most 4,096 entries per turn, and requests more turns until all are applied', () => {
     const solo = new SoloNode().completeHandshakes();
     const entries = createPutEntries(1, 1, 10_000);
     const prev = { index: 0, term: 0 };
@@ -248,15 +248,15 @@ describe('Node and many committed entries', () => {
 });
 
 describe('Node and forwarded requests', () => {
-  const SET: Request = createWriteRequest(createPut('k', 'v'));
+  const PUT_REQUEST: Request = createWriteRequest(createPut('k', 'v'));
 
-  test('does not send a restarted peer the reply to a request from its earlier boot', () => {
+  test('does not send a peer the reply to a request that the peer forwarded before it restarted', () => {
     const solo = new SoloNode().completeHandshakes();
     const term = solo.becomeLeader();
-    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
     solo.runTurns();
     solo.node.onConnected(3);
-    solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: SET });
+    solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: PUT_REQUEST });
     solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
     const responseIds = solo.runTurns().flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
@@ -266,21 +266,21 @@ describe('Node and forwarded requests', () => {
   test('proposes a resent request only once while it is pending, so that a slow leader gets no extra work', () => {
     const solo = new SoloNode().completeHandshakes();
     const term = solo.becomeLeader();
-    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
     solo.runTurns();
-    solo.deliver(3, { kind: 'forward', id: 7, request: SET }, { kind: 'forward', id: 7, request: SET });
+    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST }, { kind: 'forward', id: 7, request: PUT_REQUEST });
     solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(2);
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
     const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwarded');
     expect(responses).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
-    // The response may have been lost in transit, so a request that is resent after it is proposed again.
-    solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    // The response may have been lost in transit, so the leader proposes the request again if it is resent after the response.
+    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
     solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(3);
   });
 
-  test('after a restart, does not mistake the reply to a request of its earlier boot for the reply to a current one', () => {
+  test('does not mistake the reply to a request from before its restart for the reply to a new request', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     network.runUntilElected();
     network.run(network.nowMs + 200);
@@ -290,7 +290,7 @@ describe('Node and forwarded requests', () => {
     messages.startHolding(
       ({ from, to, envelope }) => from === leader && to === follower && envelope.kind === 'forwarded',
     );
-    const first = network.submit(follower, SET);
+    const first = network.submit(follower, PUT_REQUEST);
     expect(network.runUntil(() => messages.heldMessages.length === 1, 1000)).toBe(true);
     network.crash(follower);
     expect(first.outcome).toBe('lost');
@@ -298,7 +298,7 @@ describe('Node and forwarded requests', () => {
     network.run(network.nowMs + 200);
     // The request that is forwarded now is lost, and the leader's late reply to the old one arrives.
     network.link(follower, leader, { isCut: true });
-    const second = network.submit(follower, putRequest('second'));
+    const second = network.submit(follower, createPutRequest('second'));
     network.run(network.nowMs + 10);
     messages.release();
     network.run(network.nowMs + 10);
@@ -306,13 +306,13 @@ describe('Node and forwarded requests', () => {
   });
 });
 
-function putRequest(text: string): Request {
+function createPutRequest(text: string): Request {
   return createWriteRequest(createPut('k', text));
 }
 
 describe('a cluster on slow links', () => {
   test.each([1, 2, 3])(
-    'holds no election while clients write, at up to 40 ms each way: seed %i',
+    'holds no election while clients write, with a latency of up to 40 ms each way: seed %i',
     makeLongWhere(/seed [23]/),
     (seed) => {
       const network = new NodeNetwork({ nodes: 3, seed });
@@ -341,14 +341,14 @@ describe('a cluster whose leader has a disk failure', () => {
     network.runUntilElected();
     const failedNode = network.leader?.id ?? 0;
     const otherNode = failedNode === 1 ? 2 : 1;
-    expect(network.submitAndWait(failedNode, putRequest('before')).kind).toBe('done');
+    expect(network.submitAndWait(failedNode, createPutRequest('before')).kind).toBe('done');
     network.host(failedNode).fs.intercept = (call) =>
       call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
-    expect(network.submitAndWait(failedNode, putRequest('during'))).toMatchObject({
+    expect(network.submitAndWait(failedNode, createPutRequest('during'))).toMatchObject({
       kind: 'error',
       code: 'unknown',
     });
-    expect(network.submitAndWait(failedNode, putRequest('after'))).toMatchObject({
+    expect(network.submitAndWait(failedNode, createPutRequest('after'))).toMatchObject({
       kind: 'error',
       code: 'storage_failed',
     });
@@ -358,7 +358,7 @@ describe('a cluster whose leader has a disk failure', () => {
     });
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== failedNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
-    expect(network.submitAndWait(otherNode, putRequest('again')).kind).toBe('done');
+    expect(network.submitAndWait(otherNode, createPutRequest('again')).kind).toBe('done');
     network.host(failedNode).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
     expect(network.host(failedNode).running.status().storage).toBe('failed');
@@ -379,18 +379,18 @@ describe('Node whose leader has not accepted its hello', () => {
     solo.runTurns();
     solo.submit(createWriteRequest(createPut('a', '1')));
     const turnAndCountForwards = (): number =>
-      withoutHandshakes(solo.runTurns(50)).filter(({ kind }) => kind === 'forward').length;
+      omitHellosAndAlarms(solo.runTurns(50)).filter(({ kind }) => kind === 'forward').length;
     expect(turnAndCountForwards()).toBe(0);
     solo.deliver(2, createHello(2));
     expect(turnAndCountForwards()).toBe(1);
   });
 });
 
-describe('Node that is quiesced, and whose leader may be dead', () => {
+describe('Node that is a quiesced follower of a silent leader', () => {
   test.each([
-    ['holds back', { ...createHello(2), acceptedRunId: 0, isConfirmed: false }],
+    ['holds back until the handshake is complete', { ...createHello(2), acceptedRunId: 0, isConfirmed: false }],
     ['forwards only once', createHello(2)],
-  ])('wakes up for a write that it %s', (_, hello) => {
+  ])('leaves quiescence and campaigns after a write that it %s', (_, hello) => {
     const solo = new SoloNode();
     solo.deliver(2, hello);
     solo.deliver(3, createHello(3));
@@ -404,7 +404,7 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
   });
 });
 
-describe('Node that leads and commits slowly', () => {
+describe('Node that is the leader and commits slowly', () => {
   test('proposes the revocation of an expired lease only once, however long the commit takes', () => {
     const solo = new SoloNode().completeHandshakes();
     const term = solo.becomeLeader();
@@ -417,13 +417,13 @@ describe('Node that leads and commits slowly', () => {
     solo.runTurns();
     const lastWriteIndex = getLastIndex();
     acknowledge(lastWriteIndex);
-    // The follower stays in touch for ten seconds, and acknowledges no further entry.
+    // For ten seconds, the follower responds to heartbeats but acknowledges no further entries.
     for (let i = 0; i < 200; i++)
       for (const { to, envelope } of solo.runTurns(50))
         if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
           solo.deliverRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
     expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
-    // Besides the revocations, the leader logs the lease clock.
+    // Besides the 100 revocations, the leader proposes checkpoints of the lease clock.
     expect(getLastIndex() - lastWriteIndex).toBeGreaterThanOrEqual(100);
     expect(getLastIndex() - lastWriteIndex).toBeLessThan(150);
     acknowledge(getLastIndex());
@@ -433,7 +433,7 @@ describe('Node that leads and commits slowly', () => {
 });
 
 describe('Node that adds a former member again', () => {
-  test('does not count a late acknowledgement of its former disk, in that turn or a later one', () => {
+  test('ignores a late acknowledgement that the member sent before its removal, in the same turn or a later one', () => {
     const solo = new SoloNode().completeHandshakes();
     const term = solo.becomeLeader();
     const lateAck = { kind: 'appendReply', term, match: 1, round: 0 } as const;

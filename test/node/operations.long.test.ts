@@ -17,7 +17,8 @@ test.each(['memory', 'lsm'] as const)(
     for (let i = 0; i < 2000; i++) put('small', `${i}`);
     for (let i = 0; i < 110; i++) {
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
-      // Each entry and each version takes a megabyte. The LSM engine keeps few of its versions in memory.
+      // Each log entry and each version of the key takes a megabyte. Versions are not counted for the LSM engine, which keeps
+      // most of them on disk.
       const { raft, engine } = network.host(1).running.status();
       const loggedEntries = Math.min(i, raft.last.index - raft.first);
       peakMegabytes = Math.max(peakMegabytes, loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));

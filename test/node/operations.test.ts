@@ -1,4 +1,4 @@
-/** Tests operations and queries on whole nodes, and the commands that a leader proposes by itself. */
+/** Tests operations and queries on complete nodes, and the commands that a leader proposes without a client request. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
@@ -29,7 +29,7 @@ const TINY_LSM: StorageChoice = {
     level0CompactionTrigger: 2,
   },
 };
-const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];
+const STORAGE_CHOICES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];
 
 function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   network: NodeNetwork;
@@ -78,7 +78,7 @@ function readRemainingMs(
   return result?.kind === 'leaseTimeToLive' ? (result.lease?.remainingMs ?? 0) : Number.NaN;
 }
 
-describe.each(STORES)('operations and queries ($kind)', (storage) => {
+describe.each(STORAGE_CHOICES)('operations and queries ($kind)', (storage) => {
   test('work at any node, and can read past revisions', () => {
     const { network, leader, follower } = startCluster({ storage });
     const first = runOperation(network, follower, put('color', 'green'));
@@ -104,7 +104,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('are rejected if they are too short for the node to add its session', () => {
+  test('are rejected if the encoded command is too short for the node to insert its own session', () => {
     const { network, leader } = startCluster({ storage });
     for (const command of [Uint8Array.of(), Uint8Array.of(0x11)]) {
       const write = network.submit(leader, { kind: 'write', command }, { forward: true, retryInNodeSession: true });
@@ -113,7 +113,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('are applied once and get the same response if session and sequence number are equal', () => {
+  test('are applied only once and get the same response if they are retried with the same session and sequence number', () => {
     const { network, leader } = startCluster({ storage });
     const sessionReply = network.submitAndWait(leader, OPEN_SESSION);
     if (sessionReply.kind !== 'session') throw new Error('A session was expected');
@@ -147,7 +147,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(read(network, leader, 'a')).toMatchObject({ keyValues: [{ version: 4 }] });
   });
 
-  test('get session ids that are far apart, whichever id they request', () => {
+  test('that open sessions get ids that are far apart, regardless of the id that the client requests', () => {
     const { network, leader, follower } = startCluster({ storage });
     const ids: number[] = [];
     for (let i = 0; i < 20; i++) {
@@ -161,7 +161,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     }
   });
 
-  test('never get the id of a session that is open', () => {
+  test('that open a session never get the id of a session that is already open', () => {
     const { network, leader } = startCluster({ storage });
     const command = encodeCommand({ kind: 'openSession', id: undefined });
     const hasSpy = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
@@ -254,27 +254,27 @@ describe('a leader, without any client request,', () => {
     expect(read(network, newLeader, 'a')).toMatchObject({ count: 0 });
   });
 
-  test('logs the lease clock, so that every node knows the remaining times, even after restarts', () => {
+  test('checkpoints the lease clock, so that every node knows the remaining time of each lease, even after restarts', () => {
     const { network, leader, follower } = startCluster({ snapshotEntries: 10 });
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     const expiryMs = network.nowMs + 60_000;
-    // Returns how much later than the true expiry the lease expires by the clock of this node.
-    const getLagMs = (node: number): number =>
+    // Returns by how much the node overestimates the remaining time of the lease.
+    const getOverestimateMs = (node: number): number =>
       readRemainingMs(network, node, 7n, { serializable: true }) - (expiryMs - network.nowMs);
-    const expectLagBelow = (maxMs: number): void => {
+    const expectOverestimateBelow = (maxMs: number): void => {
       for (const { id } of network.upHosts) {
-        expect(getLagMs(id)).toBeGreaterThanOrEqual(0);
-        expect(getLagMs(id)).toBeLessThan(maxMs);
+        expect(getOverestimateMs(id)).toBeGreaterThanOrEqual(0);
+        expect(getOverestimateMs(id)).toBeLessThan(maxMs);
       }
     };
     network.run(network.nowMs + 5000);
-    expectLagBelow(200);
+    expectOverestimateBelow(200);
     network.crash(follower);
     for (let i = 0; i < 30; i++) runOperation(network, leader, put('k', String(i)));
     network.run(network.nowMs + 5000);
     network.start(follower);
     network.run(network.nowMs + 10_000);
-    expectLagBelow(300);
+    expectOverestimateBelow(300);
     for (const { id } of network.hosts) network.crash(id);
     const crashedAtMs = network.nowMs;
     network.run(network.nowMs + 4000);
@@ -282,11 +282,11 @@ describe('a leader, without any client request,', () => {
     network.runUntilElected();
     // Wait until all nodes have applied their logs.
     network.run(network.nowMs + 200);
-    // The allowed delay is the time without a leader, plus a second, plus a tenth of the lease's remaining time.
-    expectLagBelow(network.nowMs - crashedAtMs + 1000 + (expiryMs - crashedAtMs) / 10);
+    // The estimate may be too high by the time without a leader, plus a second, plus a tenth of the lease's remaining time.
+    expectOverestimateBelow(network.nowMs - crashedAtMs + 1000 + (expiryMs - crashedAtMs) / 10);
   });
 
-  test('reports the exact remaining time of a lease at every node, even before the lease clock was logged', () => {
+  test('reports the exact remaining time of a lease through every node, even before the first checkpoint of the lease clock', () => {
     const { network } = startCluster();
     runOperation(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 500);
@@ -312,7 +312,7 @@ describe('a leader, without any client request,', () => {
     const { network, leader, follower } = startCluster({ raft: SLOW_TIMERS });
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 7200 });
     network.run(network.nowMs + 600_000);
-    // After the restart, the follower falls back to the last logged clock, which is minutes old.
+    // After the restart, the follower falls back to the last checkpoint of the lease clock, which is minutes old.
     network.crash(follower);
     network.start(follower);
     const { fs } = network.host(leader);
@@ -323,8 +323,8 @@ describe('a leader, without any client request,', () => {
     network.run(network.nowMs + 10_000);
     const getApplied = (node: number): number => network.host(node).running.getInvariantState().raft.applied;
     const targetIndex = getApplied(follower);
-    // Transfer leadership to the third node. A new leader sends its entries once even to a node that cannot write, so the former
-    // leader applies them.
+    // Transfer leadership to the third node. A new leader sends its entries once to every follower, including one whose disk is
+    // full. This lets the former leader apply them.
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
     expect(network.runUntil(() => getApplied(leader) >= targetIndex, 20_000)).toBe(true);
     // If the former leader had kept its own lease clock, which is minutes ahead, it would consider the lease expired.
@@ -335,7 +335,8 @@ describe('a leader, without any client request,', () => {
     const { network, leader, follower } = startCluster();
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     network.run(network.nowMs + 2900);
-    // Nothing is committed meanwhile, so the leader logs the revocation after a renewal that it has not applied yet.
+    // While the followers are frozen, nothing commits. The leader therefore proposes the revocation after the renewal, which it
+    // has not applied yet.
     const others = network.hosts.map(({ id }) => id).filter((id) => id !== leader);
     for (const id of others) network.freeze(id, network.nowMs + 150);
     const renewal = createWriteRequest({ kind: 'leaseKeepAlive', id: 7n });
@@ -345,7 +346,7 @@ describe('a leader, without any client request,', () => {
     expect(readRemainingMs(network, follower, 7n)).toBeGreaterThan(1500);
   });
 
-  test('logs the lease clock once more when it is stopped', () => {
+  test('checkpoints the lease clock when it shuts down', () => {
     const fs = createDisk();
     const startNode = (): SoloNode => {
       const solo = new SoloNode({ fs, voters: [1] });
@@ -365,7 +366,8 @@ describe('a leader, without any client request,', () => {
     if (reply?.kind !== 'read') throw new Error('A result was expected');
     const { result } = reply;
     const remainingMs = result.kind === 'leaseTimeToLive' ? result.lease?.remainingMs : undefined;
-    // All 100 s count as elapsed, except for the first two, before the lease clock was first logged.
+    // The first node ran for 100 s after the grant. At most 2 s of that, the time before the first checkpoint of the lease clock,
+    // is not counted.
     expect(remainingMs).toBeGreaterThanOrEqual(3_500_000);
     expect(remainingMs).toBeLessThanOrEqual(3_502_000);
   });

@@ -1,4 +1,4 @@
-/** Tests the readiness check on whole nodes in virtual time, while nodes are partitioned, removed or wiped. */
+/** Tests the readiness check on complete nodes in virtual time, while nodes are partitioned, removed or wiped. */
 import { createPut, createRangeQuery } from '../../src/kv/operation.ts';
 import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
@@ -22,7 +22,7 @@ function startCluster(seed: number): {
 }
 
 /**
- * Returns why a node is not ready, or an empty string if it is. The reply must come within half a second plus a message delay.
+ * Returns the reason why a node is not ready, or an empty string if it is ready. Asserts that the reply arrives within 600 ms.
  */
 function checkReadiness(cluster: NodeNetwork, id: number): string {
   const startMs = cluster.nowMs;
@@ -59,7 +59,7 @@ test('a partitioned leader or follower is not ready until the partition heals', 
   }
 });
 
-test('a node that lost its directory is not ready, and reports that its peers reject it', () => {
+test('a node that lost its data directory is not ready, and reports that its peers reject it', () => {
   const { cluster, leader, follower } = startCluster(3);
   cluster.wipe(follower);
   cluster.start(follower);
@@ -69,11 +69,11 @@ test('a node that lost its directory is not ready, and reports that its peers re
   expect(checkReadiness(cluster, leader)).toBe('');
 });
 
-test('a removed node is not ready, and neither is a node that waits to be added', () => {
+test('a node is not ready before it is added or after it is removed', () => {
   const { cluster, leader, follower } = startCluster(4);
   const joiningNode = cluster.join();
   expect(checkReadiness(cluster, joiningNode)).toBe('It waits to be added to a cluster');
-  // The node also tells clients so at once.
+  // The node also rejects client requests immediately, with the same reason.
   for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))])
     expect(cluster.submitAndWait(joiningNode, request)).toMatchObject({
       code: 'unavailable',
@@ -87,14 +87,14 @@ test('a removed node is not ready, and neither is a node that waits to be added'
   expect(checkReadiness(cluster, follower)).toMatch(/no longer a member of this cluster$/);
 });
 
-test('a node with a different engine than the cluster reports the mismatch, and so does the request to add it', () => {
-  const newcomer = new SoloNode({ voters: [] });
-  newcomer.deliver(2, { ...createHello(2), engine: 'lsm' });
-  newcomer.runTurns();
+test('a storage engine mismatch is reported by the joining node, and by the leader when it is asked to add that node', () => {
+  const joiningNode = new SoloNode({ voters: [] });
+  joiningNode.deliver(2, { ...createHello(2), engine: 'lsm' });
+  joiningNode.runTurns();
   const problem =
     'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory';
-  expect(newcomer.submit(READINESS_CHECK)).toMatchObject([{ code: 'unavailable', message: problem }]);
-  expect(newcomer.node.status().problems).toEqual([problem]);
+  expect(joiningNode.submit(READINESS_CHECK)).toMatchObject([{ code: 'unavailable', message: problem }]);
+  expect(joiningNode.node.status().problems).toEqual([problem]);
 
   const leader = new SoloNode().completeHandshakes();
   leader.becomeLeader();
@@ -109,7 +109,7 @@ test('a node with a different engine than the cluster reports the mismatch, and 
   ]);
 });
 
-test('an initial member that rejects the handshake of a peer reports that reason, and not only that it knows no leader', () => {
+test('the readiness check reports a rejected handshake with another member, instead of just the missing leader', () => {
   const member = new SoloNode();
   // Node 4 is not a member, so its rejected handshake is not reported as the reason.
   member.deliver(4, { ...createHello(4), cluster: 'other' });

@@ -15,7 +15,7 @@ export const FIRST_ID = 1000;
 export interface DispatchResult {
   readonly proposals: readonly { readonly id: number }[];
   readonly leaseReads: readonly number[];
-  /** The reads that a majority must confirm, although lease reads are enabled. */
+  /** The reads that must be confirmed by a quorum even though lease reads are enabled. */
   readonly quorumReads: readonly number[];
   /** The membership changes and leadership transfers. */
   readonly adminInputs: readonly Input[];
@@ -24,7 +24,7 @@ export interface DispatchResult {
 
 /** Submits requests, and records the replies to each in the order of submission. */
 export class RequestFixture {
-  readonly requests: RequestTracker;
+  readonly tracker: RequestTracker;
   readonly replies: Reply[][] = [];
   /** The fake state of the surrounding node. */
   readonly #node: {
@@ -40,12 +40,12 @@ export class RequestFixture {
   };
   #coreInputs: Input[] = [];
   #forwards: DispatchResult['forwards'][number][] = [];
-  /** The reason why this node is not a member, if any. */
+  /** If set, the reason why this node is excluded from the cluster. */
   exclusionReason: string | undefined;
 
-  constructor(timeoutMs = 500, canRead = true) {
+  constructor(timeoutMs = 500, canReadLocally = true) {
     const node = this.#node;
-    this.requests = new RequestTracker({
+    this.tracker = new RequestTracker({
       getExclusionReason: () => this.exclusionReason,
       raft: {
         get isLeader() {
@@ -63,7 +63,7 @@ export class RequestFixture {
       firstId: FIRST_ID,
       secureRandom: new Random(1),
       readMode: 'lease',
-      canRead: () => canRead,
+      canRead: () => canReadLocally,
       getLeaderHint: () => node.leader,
       isHandshakeComplete: () => true,
       get backPressure() {
@@ -84,7 +84,7 @@ export class RequestFixture {
   submit(request: LeaderRequest, forward = true, retryInNodeSession = false): number {
     const replies: Reply[] = [];
     this.replies.push(replies);
-    this.requests.submit(request, { forward, retryInNodeSession }, (reply) => replies.push(reply));
+    this.tracker.submit(request, { forward, retryInNodeSession }, (reply) => replies.push(reply));
     return FIRST_ID + this.replies.length - 1;
   }
 
@@ -101,7 +101,7 @@ export class RequestFixture {
     Object.assign(this.#node, { leader, isLeader, backPressure });
     this.#coreInputs = [];
     this.#forwards = [];
-    this.requests.dispatch(nowMs);
+    this.tracker.dispatch(nowMs);
     const reads = this.#coreInputs.filter((step) => step.kind === 'read');
     return {
       proposals: this.#coreInputs.flatMap((step) => (step.kind === 'propose' ? step.proposals : [])),
@@ -114,7 +114,7 @@ export class RequestFixture {
 
   /** Reports an outcome on behalf of the core. */
   reportOutcome(outcome: RequestOutcome, nowMs = 0): void {
-    this.requests.handleOutcome(outcome, nowMs);
+    this.tracker.handleOutcome(outcome, nowMs);
   }
 
   /** Rejects a request on behalf of the core. */
@@ -125,7 +125,7 @@ export class RequestFixture {
 
   serveReads(machine: StateMachine, nowMs: () => number): void {
     this.#node.machine = machine;
-    this.requests.serveReads(nowMs);
+    this.tracker.serveReads(nowMs);
   }
 
   /**
@@ -136,7 +136,9 @@ export class RequestFixture {
     return reply?.kind === 'error' ? reply.code : reply?.kind;
   }
 
-  /** The replies to the only submitted request. Asserts that there is at most one reply. */
+  /**
+   * The replies to the only submitted request. Asserts that exactly one request was submitted, and that it has at most one reply.
+   */
   get soleReplies(): readonly Reply[] {
     expect(this.replies).toHaveLength(1);
     expect(this.replies[0]?.length).toBeLessThanOrEqual(1);

@@ -1,4 +1,7 @@
-/** Checks that every request gets exactly one reply, and that a write which may have happened never gets a definite error. */
+/**
+ * Checks that every request gets exactly one reply. A write that may have taken effect must never get a definite error, which
+ * would tell the client that it had no effect.
+ */
 import type { Result } from '../../src/kv/command.ts';
 import { createLogCommand, createGetRequest, createGetReply } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
@@ -57,23 +60,23 @@ describe('RequestTracker on a leader', () => {
     expect([leaseReads, forwards]).toEqual([[], []]);
     fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 7 }, 0);
     expect(fixture.outcome).toBeUndefined();
-    fixture.requests.onApplied(6, createPutResult(6));
+    fixture.tracker.onApplied(6, createPutResult(6));
     expect(fixture.outcome).toBeUndefined();
-    fixture.requests.onApplied(7, createPutResult(7));
+    fixture.tracker.onApplied(7, createPutResult(7));
     expect(fixture.soleReplies).toEqual([createPutResult(7)]);
-    fixture.requests.onApplied(7, createPutResult(7));
-    fixture.requests.expire(10_000);
+    fixture.tracker.onApplied(7, createPutResult(7));
+    fixture.tracker.expire(10_000);
     expect(fixture.soleReplies).toHaveLength(1);
-    expect(fixture.requests.deadlineMs).toBe(Infinity);
+    expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
 
-  test('handles more committed proposals than the pending limit, as happens while a long log is applied after a start', () => {
+  test('handles more committed but unapplied proposals than PENDING_MAX, as happens while a long log is replayed', () => {
     const fixture = new RequestFixture();
     for (const nowMs of [0, 1000]) {
       const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
       fixture.dispatch(nowMs, SELF, true);
       for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
-      fixture.requests.expire(nowMs + 1000);
+      fixture.tracker.expire(nowMs + 1000);
     }
     expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
   });
@@ -103,10 +106,10 @@ describe('RequestTracker on a leader', () => {
     // A turn calls `serveReads()` after every committed batch, and the limit applies to all those calls together.
     const turns = Array.from({ length: 4 }, () => {
       for (let batch = 0; batch < 3; batch++) fixture.serveReads(machine, () => 0);
-      fixture.requests.expire(0);
+      fixture.tracker.expire(0);
       return {
         replyCounts: fixture.replies.map((replies) => replies.length),
-        wantsTurn: fixture.requests.needsAnotherTurn,
+        wantsTurn: fixture.tracker.needsAnotherTurn,
       };
     });
     expect(turns).toEqual([
@@ -127,7 +130,7 @@ describe('RequestTracker on a leader', () => {
     const id = fixture.submit(PUT);
     fixture.dispatch(0, SELF, true);
     fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 1 }, 0);
-    fixture.requests.onApplied(1, result);
+    fixture.tracker.onApplied(1, result);
     expect(fixture.outcome).toBe(code);
   });
 });
@@ -178,7 +181,7 @@ describe('Requests that the core rejects', () => {
 });
 
 describe('a lease read', () => {
-  test('is confirmed by a majority if the lease has expired when the value is read', () => {
+  test('falls back to a quorum read if the lease has expired by the time the value is read', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(GET);
     expect(fixture.dispatch(0, SELF, true)).toEqual({ ...EMPTY_DISPATCH, leaseReads: [id] });
@@ -186,7 +189,7 @@ describe('a lease read', () => {
     // The thread was paused between the lease check and the read.
     fixture.serveReads(createMachine(1), () => 225);
     expect(fixture.soleReplies).toEqual([]);
-    expect(fixture.requests.needsAnotherTurn).toBe(true);
+    expect(fixture.tracker.needsAnotherTurn).toBe(true);
     expect(fixture.dispatch(226, SELF, true)).toEqual({ ...EMPTY_DISPATCH, quorumReads: [id] });
     fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 2 }, 227);
     fixture.serveReads(createMachine(2), () => 10_000);
@@ -204,7 +207,7 @@ describe('a lease read', () => {
 });
 
 describe('RequestTracker on a follower', () => {
-  test('rejects a request with a leader hint if it may not be forwarded', () => {
+  test('rejects a request that may not be forwarded, and includes a leader hint', () => {
     const fixture = new RequestFixture();
     fixture.submit(PUT, false);
     expect(fixture.dispatch(0, N2, false)).toEqual(EMPTY_DISPATCH);
@@ -223,11 +226,11 @@ describe('RequestTracker on a follower', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(PUT);
     expect(fixture.dispatch(0, N2, false).forwards).toEqual([{ to: 2, id, request: PUT }]);
-    fixture.requests.onForwardedReply(3, id, { kind: 'ok', index: 1 }, 0);
-    fixture.requests.onForwardedReply(2, id + 1, { kind: 'ok', index: 1 }, 0);
+    fixture.tracker.onForwardedReply(3, id, { kind: 'ok', index: 1 }, 0);
+    fixture.tracker.onForwardedReply(2, id + 1, { kind: 'ok', index: 1 }, 0);
     expect(fixture.outcome).toBeUndefined();
-    fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 9 }, 0);
-    fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 10 }, 0);
+    fixture.tracker.onForwardedReply(2, id, { kind: 'ok', index: 9 }, 0);
+    fixture.tracker.onForwardedReply(2, id, { kind: 'ok', index: 10 }, 0);
     // The response is held back until the write can be read on this node.
     fixture.serveReads(createMachine(8), () => 0);
     expect(fixture.outcome).toBeUndefined();
@@ -236,7 +239,7 @@ describe('RequestTracker on a follower', () => {
     expect(fixture.soleReplies).toEqual([{ kind: 'ok', index: 9 }]);
   });
 
-  test('parks requests while there is no leader, and forwards them as soon as there is one', () => {
+  test('queues requests while there is no leader, and forwards them as soon as there is one', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(PUT);
     expect(fixture.dispatch(0, undefined, false).forwards).toEqual([]);
@@ -262,13 +265,13 @@ describe('RequestTracker on a follower', () => {
       ...EMPTY_DISPATCH,
       forwards: [{ to: 2, id, request: GET }],
     });
-    fixture.requests.onForwardedReply(2, id, createGetReply(encodeUtf8('theirs')), 5);
+    fixture.tracker.onForwardedReply(2, id, createGetReply(encodeUtf8('theirs')), 5);
     fixture.submit(GET, false);
     expect(fixture.dispatch(6, N2, false)).toEqual(EMPTY_DISPATCH);
     expect(fixture.replies).toMatchObject([[{ kind: 'read' }], [{ kind: 'error', code: 'not_leader', leader: N2 }]]);
   });
 
-  test('requests the read index from the next leader if the first one is lost', () => {
+  test('requests the read index again from the next leader if the first leader is lost', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(GET);
     fixture.dispatch(0, N2, false);
@@ -288,29 +291,30 @@ describe('RequestTracker on a follower', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
-    fixture.requests.onForwardedReply(2, id, createErrorReply('not_leader'), 10);
+    fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 10);
     // The retry is due 20 ms after the response.
-    expect(fixture.requests.deadlineMs).toBe(30);
+    expect(fixture.tracker.deadlineMs).toBe(30);
     expect(fixture.dispatch(29, N2, false).forwards).toEqual([]);
     expect(fixture.dispatch(30, N2, false).forwards).toHaveLength(1);
     // Both attempts were rejected, so the write certainly had no effect and the error can be definite.
-    fixture.requests.onForwardedReply(2, id, createErrorReply('overloaded'), 31);
+    fixture.tracker.onForwardedReply(2, id, createErrorReply('overloaded'), 31);
     expect(fixture.outcome).toBe('overloaded');
   });
 
-  test('reports an unknown outcome once two copies were sent, even if one got a definite error', () => {
+  test('reports an unknown outcome if a write was sent twice, even if one attempt got a definite error', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(SESSION_PUT);
     fixture.dispatch(0, N2, false);
-    // The first copy got no response. It may have been proposed, and the leader may have been deposed before the second arrived.
+    // The first attempt got no response. The leader may have proposed it and then lost leadership before the second attempt
+    // arrived.
     expect(fixture.dispatch(500, N2, false).forwards).toHaveLength(1);
-    fixture.requests.onForwardedReply(2, id, createErrorReply('not_leader'), 510);
+    fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 510);
     fixture.dispatch(530, undefined, false);
-    fixture.requests.expire(1_000_000);
+    fixture.tracker.expire(1_000_000);
     expect(fixture.outcome).toBe('unknown');
   });
 
-  test('handles its parked requests itself when it becomes leader', () => {
+  test('handles its queued requests itself when it becomes leader', () => {
     const fixture = new RequestFixture();
     const ids = [fixture.submit(PUT), fixture.submit(GET)];
     fixture.dispatch(0, undefined, false);
@@ -320,28 +324,31 @@ describe('RequestTracker on a follower', () => {
 });
 
 describe('Requests whose leader changes while they are forwarded', () => {
-  test.each([SESSION_PUT, OPEN_SESSION])('$kind is sent to the new leader', (request) => {
-    const fixture = new RequestFixture();
-    const id = fixture.submit(request);
-    fixture.dispatch(0, N2, false);
-    expect(fixture.dispatch(1, undefined, false).forwards).toEqual([]);
-    expect(fixture.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
-    // The old leader's response is late, and refers to an earlier attempt.
-    fixture.requests.onForwardedReply(2, id, createErrorReply('not_leader'), 3);
-    expect(fixture.outcome).toBeUndefined();
-    fixture.requests.onForwardedReply(3, id, { kind: 'ok', index: 4 }, 4);
-    fixture.serveReads(createMachine(4), () => 4);
-    expect(fixture.outcome).toBe('ok');
-  });
+  test.each([SESSION_PUT, OPEN_SESSION])(
+    'a $kind request that is safe to retry is sent to the new leader',
+    (request) => {
+      const fixture = new RequestFixture();
+      const id = fixture.submit(request);
+      fixture.dispatch(0, N2, false);
+      expect(fixture.dispatch(1, undefined, false).forwards).toEqual([]);
+      expect(fixture.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
+      // The old leader's response is late, and refers to an earlier attempt.
+      fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 3);
+      expect(fixture.outcome).toBeUndefined();
+      fixture.tracker.onForwardedReply(3, id, { kind: 'ok', index: 4 }, 4);
+      fixture.serveReads(createMachine(4), () => 4);
+      expect(fixture.outcome).toBe('ok');
+    },
+  );
 
   test('a write without a session is not resent, and fails with `unknown` unless the old leader responds in time', () => {
     const fixture = new RequestFixture();
     fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
     expect(fixture.dispatch(1, N3, false).forwards).toEqual([]);
-    fixture.requests.expire(499);
+    fixture.tracker.expire(499);
     expect(fixture.outcome).toBeUndefined();
-    fixture.requests.expire(500);
+    fixture.tracker.expire(500);
     expect(fixture.outcome).toBe('unknown');
   });
 
@@ -350,21 +357,21 @@ describe('Requests whose leader changes while they are forwarded', () => {
     const id = fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
     fixture.dispatch(1, N3, false);
-    fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 2);
+    fixture.tracker.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 2);
     fixture.serveReads(createMachine(1), () => 2);
     expect(fixture.outcome).toBe('ok');
   });
 
-  test('a write that was forwarded to a former leader times out before other requests if the request timeout is long', () => {
+  test('a write that was forwarded to a former leader fails one second after the leader change, even with a long request timeout', () => {
     const fixture = new RequestFixture(60_000);
     fixture.submit(GET);
     fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
     fixture.dispatch(10, N3, false);
     // The former leader has one second to respond, counted from the leader change.
-    fixture.requests.expire(1009);
+    fixture.tracker.expire(1009);
     expect(fixture.replies).toEqual([[], []]);
-    fixture.requests.expire(1010);
+    fixture.tracker.expire(1010);
     expect(fixture.replies).toMatchObject([[], [{ code: 'unknown' }]]);
   });
 
@@ -375,7 +382,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
       const id = fixture.submit(SESSION_PUT);
       fixture.dispatch(0, N2, false);
       fixture.dispatch(1, N3, false);
-      fixture.requests.onForwardedReply(3, id, createErrorReply(code), 2);
+      fixture.tracker.onForwardedReply(3, id, createErrorReply(code), 2);
       expect(fixture.outcome).toBe('unknown');
     },
   );
@@ -403,11 +410,11 @@ describe('Requests whose leader changes while they are forwarded', () => {
       const fixture = new RequestFixture();
       const id = fixture.submit(request);
       fixture.dispatch(0, N2, false);
-      fixture.requests.onForwardedReply(2, id, createErrorReply('unknown'), 1);
+      fixture.tracker.onForwardedReply(2, id, createErrorReply('unknown'), 1);
       expect(fixture.outcome).toBe(request === PUT ? 'unknown' : undefined);
       if (request === PUT) continue;
       expect(fixture.dispatch(50, N2, false).forwards).toHaveLength(1);
-      fixture.requests.expire(500);
+      fixture.tracker.expire(500);
       expect(fixture.outcome).toBe('unknown');
     }
   });
@@ -431,24 +438,24 @@ describe('Requests that time out', () => {
     fixture.dispatch(0, stage === 'parked' ? undefined : isLeader ? SELF : N2, isLeader);
     if (stage === 'committed') fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 5 }, 0);
     if (stage === 'readable') fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 5 }, 0);
-    // A parked request is retried after 20 ms, which is before its timeout.
-    expect(fixture.requests.deadlineMs).toBe(stage === 'parked' ? 20 : 500);
-    fixture.requests.expire(499);
+    // A request is parked (queued) while no leader is known. It is retried after 20 ms, which is before its timeout.
+    expect(fixture.tracker.deadlineMs).toBe(stage === 'parked' ? 20 : 500);
+    fixture.tracker.expire(499);
     expect(fixture.outcome).toBeUndefined();
-    fixture.requests.expire(500);
+    fixture.tracker.expire(500);
     expect(fixture.outcome).toBe(outcome);
     // Any response that arrives now is too late.
-    fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 501);
-    fixture.requests.onApplied(5, createPutResult(5));
+    fixture.tracker.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 501);
+    fixture.tracker.onApplied(5, createPutResult(5));
     fixture.serveReads(createMachine(5), () => 0);
     fixture.dispatch(502, N2, false);
-    fixture.requests.failAll(createErrorReply('closed'));
+    fixture.tracker.failAll(createErrorReply('closed'));
     expect(fixture.soleReplies).toHaveLength(1);
-    expect(fixture.requests.deadlineMs).toBe(Infinity);
+    expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
 });
 
-test('a node that its peers reject fails requests at once, including those that are already waiting', () => {
+test('a node that is rejected by its peers fails requests immediately, including those that are already pending', () => {
   const fixture = new RequestFixture(10_000);
   for (const request of [GET, SESSION_PUT, PUT]) fixture.submit(request);
   fixture.dispatch(0, N2, false);
@@ -459,8 +466,8 @@ test('a node that its peers reject fails requests at once, including those that 
   // The third request, a forwarded write without a session, has no reply yet.
   expect(codes.join()).toBe('unavailable,unknown,,unavailable,unavailable');
   expect(fixture.replies[0]).toMatchObject([{ message: 'This node is refused by n2' }]);
-  // The leader may still report the outcome of the write that is not resent.
-  fixture.requests.onForwardedReply(2, FIRST_ID + 2, { kind: 'ok', index: 7 }, 20);
+  // That write is never resent, but the leader may still report its outcome.
+  fixture.tracker.onForwardedReply(2, FIRST_ID + 2, { kind: 'ok', index: 7 }, 20);
   expect(fixture.replies[2]).toMatchObject([{ kind: 'ok' }]);
 });
 
@@ -468,14 +475,14 @@ test('a request that times out without a leader reports that there is no leader'
   const fixture = new RequestFixture();
   fixture.submit(GET);
   fixture.dispatch(0, undefined, false);
-  fixture.requests.expire(500);
+  fixture.tracker.expire(500);
   expect(fixture.soleReplies).toMatchObject([{ code: 'unavailable', message: 'No leader is known' }]);
 });
 
-describe('Requests to change the cluster', () => {
+describe('Membership changes and leadership transfers', () => {
   const ADD: LeaderRequest = { kind: 'changeMembers', changes: [{ kind: 'add', node: 4, address: '' }] };
   const TRANSFER: LeaderRequest = { kind: 'transferLeader', to: 2 };
-  test('are passed to the core of a leader, and get its outcome as their reply', () => {
+  test('are passed to the core on a leader, and are answered with the outcome that the core reports', () => {
     const fixture = new RequestFixture();
     const ids = [fixture.submit(ADD), fixture.submit(TRANSFER)] as const;
     expect(fixture.dispatch(0, SELF, true)).toEqual({
@@ -496,7 +503,7 @@ describe('Requests to change the cluster', () => {
     expect(fixture.dispatch(0, N2, false).forwards).toHaveLength(1);
     for (let nowMs = 10; nowMs < 500; nowMs += 10) expect(fixture.dispatch(nowMs, N2, false)).toEqual(EMPTY_DISPATCH);
     expect(fixture.dispatch(500, N3, false)).toEqual(EMPTY_DISPATCH);
-    fixture.requests.expire(500);
+    fixture.tracker.expire(500);
     expect(fixture.outcome).toBe('unknown');
   });
 
@@ -534,7 +541,7 @@ describe('Requests to change the cluster', () => {
   });
 });
 
-describe('Requests that all fail at once', () => {
+describe('Requests that are failed with failAll()', () => {
   test('get different errors, depending on whether they may have taken effect', () => {
     const fixture = new RequestFixture();
     const requests: readonly LeaderRequest[] = [PUT, GET];
@@ -543,7 +550,7 @@ describe('Requests that all fail at once', () => {
     for (const request of requests) fixture.submit(request); // forwarded
     fixture.dispatch(1, N2, false);
     for (const request of requests) fixture.submit(request); // not dispatched yet
-    fixture.requests.failAll(createErrorReply('storage_failed'));
+    fixture.tracker.failAll(createErrorReply('storage_failed'));
     const codes = fixture.replies.map((replies) => replies.map((reply) => reply.kind === 'error' && reply.code));
     expect(codes).toEqual([
       ['unknown'],
@@ -556,12 +563,12 @@ describe('Requests that all fail at once', () => {
     expect(fixture.dispatch(2, SELF, true)).toEqual(EMPTY_DISPATCH);
   });
 
-  test('a parked write has an unknown outcome if an earlier attempt may have taken effect', () => {
+  test('a queued write has an unknown outcome if an earlier attempt may have taken effect', () => {
     const fixture = new RequestFixture();
     fixture.submit(SESSION_PUT);
     fixture.dispatch(0, N2, false);
     fixture.dispatch(1, undefined, false);
-    fixture.requests.failAll(createErrorReply('storage_failed'));
+    fixture.tracker.failAll(createErrorReply('storage_failed'));
     expect(fixture.outcome).toBe('unknown');
   });
 });
@@ -571,21 +578,21 @@ describe('Requests over a limit', () => {
     const fixture = new RequestFixture();
     fixture.submit(createWriteRequest(createPut('k', 'v'.repeat(LIMITS.requestBytesMax + 1))));
     expect(fixture.outcome).toBe('too_large');
-    expect(fixture.requests.deadlineMs).toBe(Infinity);
+    expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
 
   test('are rejected while too many are pending, and accepted again once some have ended', () => {
-    const { requests } = new RequestFixture();
+    const { tracker } = new RequestFixture();
     const counts = new Map<string, number>();
     const submitRead = (): void =>
-      requests.submit(GET, { forward: true }, (reply) => {
+      tracker.submit(GET, { forward: true }, (reply) => {
         const name = reply.kind === 'error' ? reply.code : reply.kind;
         counts.set(name, (counts.get(name) ?? 0) + 1);
       });
     for (let i = 0; i < PENDING_MAX + 3; i++) submitRead();
     expect(counts).toEqual(new Map([['overloaded', 3]]));
-    requests.dispatch(0);
-    requests.expire(500);
+    tracker.dispatch(0);
+    tracker.expire(500);
     expect(counts.get('unavailable')).toBe(PENDING_MAX);
     submitRead();
     expect(counts.get('overloaded')).toBe(3);

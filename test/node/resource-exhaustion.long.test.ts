@@ -12,7 +12,7 @@ import type { Call } from '../../src/sim/engine/disk.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { SoloNode, createHello, createDisk, withoutHandshakes, createPutEntries } from './solo.ts';
+import { SoloNode, createHello, createDisk, omitHellosAndAlarms, createPutEntries } from './solo.ts';
 
 const ENGINES = [
   ['memory', { kind: 'memory' }],
@@ -39,7 +39,7 @@ function fillDisks(network: NodeNetwork, ids: readonly number[], freeBytes = 0):
   for (const { id, fs } of network.hosts) if (ids.includes(id)) fs.capacityBytes = fs.usedBytes + freeBytes;
 }
 
-function freeDisks(network: NodeNetwork): void {
+function removeDiskLimits(network: NodeNetwork): void {
   for (const { fs } of network.hosts) fs.capacityBytes = Infinity;
 }
 
@@ -79,7 +79,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     expect(inFlightWrite.outcome, 'the outcome of the in-flight write is reported as unknown').toMatchObject({
       code: 'unknown',
     });
-    freeDisks(network);
+    removeDiskLimits(network);
     network.run(network.nowMs + 700);
     for (const { id } of network.hosts)
       expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
@@ -110,7 +110,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
 });
 
 describe('a cluster in which some disks are full', () => {
-  test('changes its leader only if a majority has space', () => {
+  test('replaces a leader whose disk is full only if a majority of the nodes has free space', () => {
     for (const fullDiskCount of [1, 2]) {
       const { network, leader } = startCluster();
       const others = [1, 2, 3].filter((id) => id !== leader);
@@ -156,7 +156,7 @@ describe('a cluster in which some disks are full', () => {
     for (let i = 0; i < 10; i++) {
       fillDisks(network, [1, 2, 3]);
       network.run(network.nowMs + 900);
-      freeDisks(network);
+      removeDiskLimits(network);
       network.run(network.nowMs + 700);
       expect(network.submitAndWait(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
     }
@@ -167,7 +167,7 @@ describe('a cluster in which some disks are full', () => {
 const needsDescriptor = ({ kind }: Call): boolean => ['create', 'open', 'list', 'syncDirectory'].includes(kind);
 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
-  test('waits for a descriptor, reports the remedy, and continues by itself', () => {
+  test('waits for a descriptor, suggests raising the limit, and recovers without a restart', () => {
     const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
     const { fs, running } = network.host(1);
     const filesMax = fs.openFileCount;
@@ -233,26 +233,27 @@ test('a node that joins while its disk is full still knows after a restart that 
   for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
   joiningNode.runTurns();
   fs.capacityBytes = fs.usedBytes;
-  // The leaders probe at index 9, so the joining node must abstain until its log reaches that index. It gets only three entries.
+  // The leaders probe at index 9, so the joining node must not vote until its log reaches that index. It receives only three
+  // entries.
   const prev = { index: 9, term: 1 };
   joiningNode.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();
   fs.capacityBytes = Infinity;
-  expect(withoutHandshakes(joiningNode.runTurns(1000))).toMatchObject([
+  expect(omitHellosAndAlarms(joiningNode.runTurns(1000))).toMatchObject([
     { message: { kind: 'appendReject', hasLostEntries: true } },
   ]);
   const logStart = { index: 0, term: 0 };
   const entries = createPutEntries(1, 1, 3);
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev: logStart, entries, commit: 0, round: 2 });
-  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+  expect(omitHellosAndAlarms(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
 
   const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
   restartedNode.deliver(2, createHello(2));
   restartedNode.runTurns(10_000);
   restartedNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 3, term: 1 } });
-  expect(withoutHandshakes(restartedNode.runTurns())).toMatchObject([
+  expect(omitHellosAndAlarms(restartedNode.runTurns())).toMatchObject([
     { message: { kind: 'voteReply', granted: false } },
   ]);
 });

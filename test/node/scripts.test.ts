@@ -1,4 +1,4 @@
-/** Runs the scripts in scripts/, each of which tests one scenario on whole nodes. */
+/** Runs the scripts in scripts/, each of which tests one scenario on complete nodes. */
 import { describe } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';

@@ -1,6 +1,6 @@
 /**
- * A single node whose peers are played by the test. The test delivers their messages turn by turn, and records what the node
- * sends.
+ * A fixture that runs a single node, while the test plays the role of its peers. The test delivers the messages of the peers, and
+ * inspects what the node sends.
  */
 import { createLogCommand } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
@@ -22,8 +22,8 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the node's current run id, which tells the
- * node that the peer has accepted this process.
+ * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the random id that the node chose at
+ * startup. By echoing that id, a peer signals that it has accepted the node's hello.
  */
 const CURRENT_RUN_ID = -1;
 
@@ -32,6 +32,7 @@ export class SoloNode {
   readonly fs: CrashFileSystem;
   readonly node: Node;
   nowMs = 0;
+  /** Whether the node has requested another turn of its event loop. */
   wantsTurn = false;
   #outbox: { readonly to: number; readonly envelope: Envelope }[] = [];
   #engineKind: EngineKind = 'memory';
@@ -39,7 +40,7 @@ export class SoloNode {
   constructor(
     options: {
       readonly fs?: CrashFileSystem;
-      /** The file system that the node uses instead of `fs`. */
+      /** If set, the node accesses the disk through this wrapper instead of using `fs` directly. */
       readonly wrappedFs?: FileSystem;
       /** The default is the memory engine. */
       readonly openStore?: NodeEnv['openStore'];
@@ -118,7 +119,7 @@ export class SoloNode {
     return sent;
   }
 
-  /** Completes the handshake with both peers, which use the same engine. */
+  /** Completes the handshake with nodes 2 and 3, which report the same storage engine as this node. */
   completeHandshakes(): this {
     for (const from of [2, 3]) this.deliver(from, { ...createHello(from), engine: this.#engineKind });
     this.runTurns();
@@ -172,7 +173,7 @@ export function createHello(from: number, incarnation = `n${from}`): Extract<Env
 }
 
 /** Returns the envelopes that a node sent, except for hellos and alarms. */
-export function withoutHandshakes(sent: ReturnType<SoloNode['runTurns']>): readonly Envelope[] {
+export function omitHellosAndAlarms(sent: ReturnType<SoloNode['runTurns']>): readonly Envelope[] {
   return sent.map(({ envelope }) => envelope).filter(({ kind }) => kind !== 'hello' && kind !== 'alarm');
 }
 

@@ -1,4 +1,7 @@
-/** Checks that a node with peers restarts without its damaged data, abstains from elections, and is repaired by a snapshot. */
+/**
+ * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot has repaired
+ * it.
+ */
 import { LONG, makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
@@ -44,9 +47,9 @@ function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
   fs.overwriteFile(path, bytes);
 }
 
-/** Flips a bit in every file whose name starts or ends with `affix`, and returns the name of one of those files. */
-function damageFiles(fs: CrashFileSystem, folder: string, affix: string): string {
-  const names = fs.list(folder).filter((name) => name.endsWith(affix) || name.startsWith(affix));
+/** Flips a bit in every file whose name starts or ends with `prefixOrSuffix`, and returns the name of one of those files. */
+function damageFiles(fs: CrashFileSystem, folder: string, prefixOrSuffix: string): string {
+  const names = fs.list(folder).filter((name) => name.endsWith(prefixOrSuffix) || name.startsWith(prefixOrSuffix));
   expect(names).not.toEqual([]);
   for (const name of names) flipBit(fs, `${folder}/${name}`, 20);
   return names.at(-1) ?? '';
@@ -76,7 +79,7 @@ function requestFromLeader(network: NodeNetwork, request: Request): Reply {
   return network.submitAndWait(network.leader?.id ?? 1, request);
 }
 
-function readEvents(network: NodeNetwork, id: number): string {
+function takeEventLog(network: NodeNetwork, id: number): string {
   return network
     .host(id)
     .takeEvents()
@@ -103,7 +106,7 @@ describe.each([
   ['LSM tree', LSM_STORAGE],
 ] as const)('a damaged %s', (_, storage) => {
   const folder = storage.kind === 'lsm' ? 'lsm' : 'snapshots';
-  test('detected at startup: the node starts without data, and its peers repair it', () => {
+  test('is detected at startup, and the node starts without data and is repaired by its peers', () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const damagedNode = leader === 1 ? 2 : 1;
@@ -117,13 +120,13 @@ describe.each([
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
     expect(running.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
     expect(running.getInvariantState().isAbstaining).toBe(true);
-    expect(readEvents(network, damagedNode)).toMatch(
+    expect(takeEventLog(network, damagedNode)).toMatch(
       /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
     expect(running.getInvariantState().isAbstaining).toBe(false);
-    expect(readEvents(network, damagedNode)).toContain('votes again: the lost entries are restored');
+    expect(takeEventLog(network, damagedNode)).toContain('votes again: the lost entries are restored');
     expectRepaired(network, damagedNode);
     // The node votes again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);
@@ -132,7 +135,7 @@ describe.each([
     expect(requestFromLeader(network, createReadRequest('k7')).kind).toBe('read');
   });
 
-  test('on a leader: another node takes over, and no acknowledged write is lost', () => {
+  test('on the leader causes a leader change, and no acknowledged write is lost', () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
@@ -143,7 +146,7 @@ describe.each([
       // A table is read only when a request needs it.
       expect(hasFailedRead(network, leader)).toBe(true);
       expect(network.host(leader).running.mustRestart).toBe(true);
-      expect(readEvents(network, leader)).toContain('starts again without its data');
+      expect(takeEventLog(network, leader)).toContain('starts again without its data');
       network.crash(leader);
       expect(network.start(leader)).toBe(true);
     }
@@ -155,7 +158,7 @@ describe.each([
       expect(network.submitAndWait(leader, createReadRequest(key)).kind).toBe('read');
   });
 
-  test('on the only voter: the node stops, reports the location, and changes nothing', () => {
+  test('on the only voter stops the node, which reports the damaged file and changes nothing on disk', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
     network.runUntilElected();
     for (let i = 0; i < 100; i++) expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
@@ -169,14 +172,14 @@ describe.each([
     } else {
       expect(hasFailedRead(network, 1)).toBe(true);
       expect(network.host(1).running.mustRestart).toBe(false);
-      expect(readEvents(network, 1)).toMatch(/stops voting and acknowledging: Cannot read table "data\/lsm\//);
+      expect(takeEventLog(network, 1)).toMatch(/stops voting and acknowledging: Cannot read table "data\/lsm\//);
     }
     expect(fs.list('data/wal')).toEqual(names);
     expect([fs.exists('data/damage.json'), fs.exists('data/damaged-data')]).toEqual([false, false]);
   });
 });
 
-/** Returns the checksum of each file in these folders of a node. */
+/** Returns the checksum of each file in the given subdirectories of a node's data directory. */
 function readChecksums(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
   const dataDirectory = findDataDirectory(fs);
   const paths = folders
@@ -185,11 +188,12 @@ function readChecksums(fs: CrashFileSystem, folders: readonly string[]): Readonl
   return new Map(paths.map((path) => [path, crc32(fs.peekFile(path))]));
 }
 
+/** Asserts that the node has not moved any files into a directory for damaged data. */
 function expectNothingSetAside(fs: CrashFileSystem): void {
   expect(fs.list(findDataDirectory(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
 }
 
-/** From now on, all nodes write checkpoints that have valid checksums but cannot be restored, as if they had a bug. */
+/** Simulates a bug that makes all nodes write checkpoints that have valid checksums but cannot be restored. */
 function breakCheckpoints(): void {
   vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
 }
@@ -199,10 +203,10 @@ afterEach(() => void vi.restoreAllMocks());
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', LSM_STORAGE],
-] as const)('inconsistent data with valid checksums, in the engine %s', makeLongWhere(/lsm/), (_, storage) => {
+] as const)('inconsistent data with valid checksums, with the %s engine', makeLongWhere(/lsm/), (_, storage) => {
   const folders = ['wal', 'snapshots', 'lsm'];
 
-  test('a state that cannot be restored stops every node at every start, and changes no file', () => {
+  test('a checkpoint that cannot be restored makes every start fail, and no file is changed', () => {
     breakCheckpoints();
     const network = startClusterWithData(storage);
     for (const id of [1, 2, 3]) {
@@ -227,7 +231,7 @@ describe.each([
     expectNothingSetAside(fs);
   });
 
-  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
+  test('a snapshot from the leader that cannot be restored stops the follower, which keeps its own checkpoint', () => {
     const network = startClusterWithData(storage);
     const laggingNode = network.leader?.id === 1 ? 2 : 1;
     network.crash(laggingNode);
@@ -237,7 +241,7 @@ describe.each([
     vi.restoreAllMocks();
     network.start(laggingNode);
     network.run(network.nowMs + 3000);
-    expect(readEvents(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
+    expect(takeEventLog(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
     expectNothingSetAside(network.host(laggingNode).fs);
     network.crash(laggingNode);
     expect(network.start(laggingNode)).toBe(true);
@@ -266,7 +270,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
     expectNodeToStop((solo) => solo.deliverRaft(2, { ...appendHeader, commit: 4, entries }), /kind is 0xee/);
   });
 
-  test('a snapshot with a line that is not a version of a key', () => {
+  test('a snapshot with a line that is not a valid key-value record', () => {
     const position = { index: 9, term: 3 };
     const meta = { ...position, config: toPlainConfig(bootstrapConfig([1, 2, 3])) };
     const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
@@ -289,7 +293,7 @@ function listTables(fs: CrashFileSystem, folder: string): readonly string[] {
 }
 
 describe('a manifest that is truncated at a record boundary', () => {
-  test('on the only voter: the log reveals the loss, and the node stops and keeps every table', () => {
+  test('stops the only voter, which detects the loss from its log and keeps all its tables', () => {
     const network = new NodeNetwork({
       nodes: 1,
       seed: 1,
@@ -310,7 +314,7 @@ describe('a manifest that is truncated at a record boundary', () => {
     expect(listTables(fs, `${dataDirectory}/lsm`)).toEqual(tables);
   });
 
-  test('with peers: no checksum proves damage, so the node stops and keeps its tables', () => {
+  test('also stops a node that has peers, because no checksum fails, and the node keeps its tables', () => {
     const network = startClusterWithData(LSM_STORAGE);
     const damagedNode = network.leader?.id === 1 ? 2 : 1;
     network.crash(damagedNode);
@@ -327,8 +331,8 @@ describe('a manifest whose last records fail their checksums, like a torn write'
   const compactingStorage = { ...LSM_STORAGE, options: { ...LSM_STORAGE.options, level0CompactionTrigger: 2 } };
 
   test.each([
-    ['it names an old checkpoint, or none', LSM_STORAGE],
-    ['it names tables that were merged', compactingStorage],
+    ['its intact records refer to an old checkpoint, or to none', LSM_STORAGE],
+    ['its intact records refer to tables that were since merged', compactingStorage],
   ])('is repaired by peers if %s', makeLongWhere(/merged/), (_, storage) => {
     for (const zeroedFraction of [0.3, 0.999]) {
       const network = startClusterWithData(storage);
@@ -378,27 +382,31 @@ describe('a node that sets its damaged data aside', () => {
     solo.node.stop();
   });
 
-  test('keeps its term and vote, and still abstains, after a power cut at any file system call', LONG, () => {
-    for (let callNumber = 1; ; callNumber++) {
-      const fs = createDamagedDisk();
-      const log = fs.peekFile('data/wal/000001.wal').slice();
-      fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
-      try {
-        new SoloNode({ fs }).node.stop();
-        expect(callNumber).toBeGreaterThan(25);
-        break;
-      } catch (error) {
-        expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
+  test(
+    'keeps its term and vote, and still abstains from elections, after a power cut at any file system call',
+    LONG,
+    () => {
+      for (let callNumber = 1; ; callNumber++) {
+        const fs = createDamagedDisk();
+        const log = fs.peekFile('data/wal/000001.wal').slice();
+        fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
+        try {
+          new SoloNode({ fs }).node.stop();
+          expect(callNumber).toBeGreaterThan(25);
+          break;
+        } catch (error) {
+          expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
+        }
+        const crashedFs = fs.crash(new Random(callNumber));
+        const solo = new SoloNode({ fs: crashedFs });
+        const { raft, isAbstaining } = solo.node.getInvariantState();
+        expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
+        solo.node.stop();
+        expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);
+        expect(crashedFs.list('data/damaged-data').length, `call ${callNumber}`).toBeGreaterThan(0);
+        // An operator can still find the original log.
+        expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${callNumber}`).toEqual(log);
       }
-      const crashedFs = fs.crash(new Random(callNumber));
-      const solo = new SoloNode({ fs: crashedFs });
-      const { raft, isAbstaining } = solo.node.getInvariantState();
-      expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
-      solo.node.stop();
-      expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);
-      expect(crashedFs.list('data/damaged-data').length, `call ${callNumber}`).toBeGreaterThan(0);
-      // An operator can still find the original log.
-      expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${callNumber}`).toEqual(log);
-    }
-  });
+    },
+  );
 });

@@ -1,11 +1,11 @@
-/** Tests the status of a node, and which of its events are shown to every user. */
+/** Tests the status of a node, and the verbosity levels of its events. */
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { type TestNode, NodeNetwork } from '../support/node-network.ts';
 
-/** Returns the leader, some time after its election. */
+/** Waits for an election, lets the cluster settle for a second, and returns the leader. */
 function waitForLeader(network: NodeNetwork): TestNode {
   network.runUntilElected();
   network.run(network.nowMs + 1000);
@@ -16,23 +16,23 @@ function readStatus({ running }: TestNode): Required<NodeStatus> {
   return running.localStatus();
 }
 
-function measureLease(network: NodeNetwork, { id, running }: TestNode): number {
+function getLeaseRemainingMs(network: NodeNetwork, { id, running }: TestNode): number {
   return Math.max(0, running.status().raft.leaseUntilMs - network.readClock(id));
 }
 
 describe('the status of a node', () => {
-  test('reports the duration of the leader lease, only on the leader', () => {
+  test('reports the remaining time of the leader lease, which is zero on followers', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
     const leader = waitForLeader(network);
-    expect(measureLease(network, leader)).toBeGreaterThan(100);
+    expect(getLeaseRemainingMs(network, leader)).toBeGreaterThan(100);
     // The lease lasts for the election timeout of 250 ms, less 10 % for clock drift.
-    expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
-    const measureLeases = (cluster: NodeNetwork): readonly number[] =>
-      cluster.hosts.map((host) => measureLease(cluster, host));
-    expect(measureLeases(network).filter((ms) => ms > 0)).toHaveLength(1);
+    expect(getLeaseRemainingMs(network, leader)).toBeLessThanOrEqual(225);
+    const listLeaseRemainingMs = (cluster: NodeNetwork): readonly number[] =>
+      cluster.hosts.map((host) => getLeaseRemainingMs(cluster, host));
+    expect(listLeaseRemainingMs(network).filter((ms) => ms > 0)).toHaveLength(1);
     const networkWithoutLeases = new NodeNetwork({ nodes: 3, seed: 1 });
     waitForLeader(networkWithoutLeases);
-    expect(measureLeases(networkWithoutLeases)).toEqual([0, 0, 0]);
+    expect(listLeaseRemainingMs(networkWithoutLeases)).toEqual([0, 0, 0]);
   });
 
   test('reports the target of a leadership transfer while the transfer lasts', () => {
@@ -63,7 +63,7 @@ describe('the status of a node', () => {
 });
 
 describe('a membership change', () => {
-  test('is reported to all users by the leader only', () => {
+  test('is logged at level 1 by the leader, and at level 2 by followers', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     const { id: leader } = waitForLeader(network);
     const configEvents: string[] = [];
@@ -75,7 +75,7 @@ describe('a membership change', () => {
     const changes = [{ kind: 'add', node: newNode, address: '' }] as const;
     expect(network.submitAndWait(leader, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 3000);
-    // The number is the level of the event. Level 1 is shown to all users, and level 2 is more verbose.
+    // The number is the verbosity level of the event. Level 1 is always shown, and level 2 is more verbose.
     expect([...new Set(configEvents)].toSorted()).toEqual(['follower 2', 'leader 1']);
     expect(configEvents.filter((event) => event === 'leader 1').length).toBeGreaterThan(3);
     expect(configEvents.filter((event) => event === 'follower 2').length).toBeGreaterThan(6);

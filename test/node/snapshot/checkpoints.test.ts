@@ -6,7 +6,7 @@ import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { newDisk, openStore } from '../../storage/lsm/lsm-support.ts';
 import { VersionWriter } from '../../support/version-model.ts';
 
-test('a pending checkpoint that later puts have flushed to disk counts as the newest one, even if it is then aborted', () => {
+test('a pending checkpoint becomes the newest one once later puts flush it to disk, even if it is then aborted', () => {
   const store = openStore(newDisk());
   const checkpoints = new Checkpoints(store);
   const writer = new VersionWriter([store.engine]);

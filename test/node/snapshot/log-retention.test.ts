@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { LogRetention, type RetentionInputs } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';
 
-/** With this view, the log is compacted up to index 990 unless a follower holds it back. */
+/** With these inputs, the log is compacted up to index 990, unless a follower still needs earlier entries. */
 const VIEW: RetentionInputs = {
   nowMs: 0,
   snapshotIndex: 1000,
@@ -28,7 +28,7 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, snapshotIndex: 4 })).toBe(0);
   });
 
-  test('keeps the entries after a snapshot in transfer, up to four snapshot intervals', () => {
+  test('keeps the entries after a snapshot that is being sent, unless it is more than four snapshot intervals old', () => {
     const retention = new LogRetention();
     for (let i = 0; i < 5; i++) retention.computeCompactionIndex(VIEW);
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]) })).toBe(700);
@@ -41,7 +41,7 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: twoTransfers })).toBe(700);
   });
 
-  test('waits for no follower if the log is too large for its data or for the disk', () => {
+  test('does not wait for followers if the log is too large relative to the stored data or the free disk space', () => {
     const retention = new LogRetention();
     const computeIndex = (view: Partial<RetentionInputs>): number =>
       retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
@@ -53,7 +53,7 @@ describe('LogRetention', () => {
     expect(computeIndex({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
   });
 
-  test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
+  test('waits for a snapshot transfer until more than four newer snapshots are saved, however far apart they are', () => {
     const retention = new LogRetention();
     const indexesBeingSent = new Map([[2, 1000]]);
     const compactionIndexes = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>

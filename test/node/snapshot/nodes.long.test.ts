@@ -8,7 +8,7 @@ import {
   startWithSnapshot,
 } from '../late-follower.ts';
 
-describe('a follower far behind', { timeout: 120_000 }, () => {
+describe('a follower that is far behind', { timeout: 120_000 }, () => {
   test('receives 64 MiB over links that lose a tenth of the frames, without delaying a heartbeat', () => {
     expectTransferDespiteLosses(1024);
   });
@@ -25,7 +25,7 @@ describe('a follower far behind', { timeout: 120_000 }, () => {
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's directory entry.
       const resentBytesMax = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
-      expect(observer.partBytes.get(3)).toBeLessThan(totalBytes + resentBytesMax);
+      expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes + resentBytesMax);
     }
   });
 });

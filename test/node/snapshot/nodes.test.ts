@@ -1,4 +1,7 @@
-/** Checks on whole nodes in virtual time that a follower far behind gets its snapshot once, whatever happens to either side. */
+/**
+ * Checks that a follower that is far behind receives its snapshot despite faults on either side, without needless resends. The
+ * tests run complete nodes in virtual time.
+ */
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -10,7 +13,7 @@ import {
   expectTransferDespiteLosses,
   degradeLinks,
   isInstalled,
-  getThirdNodeMode,
+  getNode3ReplicationMode,
   runUntilBytesSent,
   startWithSnapshot,
 } from '../late-follower.ts';
@@ -25,16 +28,16 @@ const MANY_SNAPSHOTS = {
   historyRevisions: 100,
 };
 
-describe('a follower far behind', () => {
-  test('is sent its snapshot once over a reliable link, and then follows the log', () => {
+describe('a follower that is far behind', () => {
+  test('receives its snapshot only once over a reliable link, and then continues with log replication', () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
-    expect(observer.partBytes.get(3)).toBe(totalBytes);
+    expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
     expect(observer.transferOutcomes).toEqual(['installed']);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
     expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
@@ -78,11 +81,11 @@ describe('a follower far behind', () => {
     expect(network.runUntil(() => observer.transferOutcomes.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
     expect(network.host(3).running.status().storage).toBe('ok');
-    const rejectionText = 'n3 snapshot: refuses the snapshot of n';
+    const rejectionText = 'n3 snapshot: rejects the snapshot from n';
     expect(observer.findEvents(rejectionText)[0]).toContain(
       ': Cannot read snapshot 1000: its configuration is invalid',
     );
-    // The leader writes its next snapshot from its own memory.
+    // The leader writes its next snapshot from its in-memory state, so that snapshot is valid.
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.submitAndWait(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
@@ -102,7 +105,7 @@ describe('a follower far behind', () => {
     network.start(3);
     expect(network.runUntil(() => isInstalled(network), 5000)).toBe(true);
     network.run(network.nowMs + 1000);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
   });
 
   test(
@@ -119,11 +122,11 @@ describe('a follower far behind', () => {
       expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
       // The core gives up on a snapshot after 40 election timeouts of 100 ms. The transfer has taken more than twice as long.
       expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
-      expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 4);
+      expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes * 4);
     },
   );
 
-  test('is sent nothing twice while it installs, however long that takes', () => {
+  test('is not sent any part again while it installs the snapshot, however long that takes', () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     observer.onAck = (offset) => {
@@ -131,8 +134,8 @@ describe('a follower far behind', () => {
     };
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
-    expect(observer.partBytes.get(3)).toBe(totalBytes);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
+    expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
   });
 
   test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
@@ -141,11 +144,11 @@ describe('a follower far behind', () => {
     const oldLeader = network.runUntilElected();
     runUntilBytesSent(network, observer, 6_000_000);
     network.crash(oldLeader.id);
-    const bytesBeforeCrash = observer.partBytes.get(3) ?? 0;
+    const bytesBeforeCrash = observer.sentSnapshotBytes.get(3) ?? 0;
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     expect(network.leader?.id).not.toBe(oldLeader.id);
     // The new leader resends at most the 16 parts that were in flight.
-    expect((observer.partBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
+    expect((observer.sentSnapshotBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
       totalBytes - bytesBeforeCrash + 16 * SLICE_BYTES,
     );
   });
@@ -165,7 +168,7 @@ describe('a follower far behind', () => {
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     const hasCaughtUp = (): boolean => {
       const { leader } = network;
-      return leader?.id === 3 || (leader !== undefined && getThirdNodeMode(leader) === 'replicate');
+      return leader?.id === 3 || (leader !== undefined && getNode3ReplicationMode(leader) === 'replicate');
     };
     expect(network.runUntil(hasCaughtUp, 20_000)).toBe(true);
   });
@@ -182,13 +185,13 @@ describe('a leader', () => {
     file.close();
     network.heal();
     expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
-    expect(observer.partBytes.get(3)).toBeUndefined();
+    expect(observer.sentSnapshotBytes.get(3)).toBeUndefined();
     expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
     expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
   });
 
-  test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
+  test('closes the file of a sent snapshot once a newer snapshot exists, so that its disk space is freed', () => {
     const { network } = startWithSnapshot({ keyCount: 3, valueBytes: 10 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);

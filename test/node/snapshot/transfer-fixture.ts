@@ -45,12 +45,12 @@ export class TransferFixture {
   term = 3;
   /** The receiver's commit index. */
   commit = 0;
-  /** Decides how the nth envelope is delivered, counting both directions. */
+  /** Decides how an envelope is delivered. `index` counts the envelopes sent so far in both directions. */
   planDelivery: (index: number, envelope: Envelope) => Delivery = () => ON_TIME;
   /** Whether the sender's core still needs the snapshot to be sent. */
-  isNeeded = true;
-  /** While the receiver's node is busy, it installs nothing. */
-  isBusy = false;
+  isSnapshotNeeded = true;
+  /** While this is true, a snapshot that has arrived is not installed. */
+  isInstallBlocked = false;
   sentPartCount = 0;
   envelopeCount = 0;
   installCount = 0;
@@ -95,13 +95,13 @@ export class TransferFixture {
     return this.endedTransfers[0];
   }
 
-  /** Does the work that is due now. Unless the transfer has ended, it then advances the time until more work is due. */
+  /** Does the work that is due now. Then advances the clock to the next deadline, unless the transfer has ended. */
   step(): void {
     this.#deliverDueEnvelopes();
     const event = this.receiver.advance(this.receiverView);
     if (event !== undefined && 'message' in event) this.#sendEnd(event);
-    if (!this.isBusy) this.#install();
-    const { parts, endedTransfers } = this.sender.advance(this.nowMs, () => this.isNeeded);
+    if (!this.isInstallBlocked) this.#install();
+    const { parts, endedTransfers } = this.sender.advance(this.nowMs, () => this.isSnapshotNeeded);
     for (const { to, part } of parts) {
       if (part.bytes.length > 0) this.sentPartCount += 1;
       this.#send(to, part);

@@ -19,10 +19,10 @@ import { type Delivery, ON_TIME, POSITION, type Part, TransferFixture } from './
 
 useMoreIterations();
 
-const SLICE_BYTES = SNAPSHOT_SLICE_BYTES;
+const PART_BYTES = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;
 /** The number of parts that may be in flight at once. */
-const WINDOW_PARTS = MIB / SLICE_BYTES;
+const WINDOW_PARTS = MIB / PART_BYTES;
 const LOST: Delivery = { delaysMs: [] };
 const FAULTS: readonly Delivery[] = [LOST, { delaysMs: [1, 2] }, { delaysMs: [1], isDamaged: true }, { delaysMs: [7] }];
 
@@ -40,16 +40,16 @@ function collectParts(fixture: TransferFixture): readonly Part[] {
 }
 
 describe('a snapshot in transfer', () => {
-  test('over a good link is offered, sent once, and installed', () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+  test('is offered, sent once, and installed over a reliable link', () => {
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     expect(fixture.run()).toMatchObject({ ok: true, peer: 2 });
     expect(fixture.isInstalledIntact).toBe(true);
-    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
+    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / PART_BYTES));
     expect(fixture.receiverFs.list('snapshots')).toEqual(fixture.senderFs.list('snapshots'));
   });
 
-  test('survives any single fault of any envelope, and resends at most what was in flight', () => {
-    const sizeBytes = 5 * SLICE_BYTES;
+  test('survives a single fault in any envelope, and at most the parts in flight are resent', () => {
+    const sizeBytes = 5 * PART_BYTES;
     for (const fault of FAULTS) {
       for (let faultIndex = 0; faultIndex < 20; faultIndex++) {
         const fixture = new TransferFixture(sizeBytes).start();
@@ -57,18 +57,18 @@ describe('a snapshot in transfer', () => {
         const end = fixture.run();
         if (end?.ok !== true || !fixture.isInstalledIntact)
           expect.fail(`transfer failed, envelope ${faultIndex}: ${JSON.stringify(fault)}`);
-        expect(fixture.sentPartCount).toBeLessThanOrEqual(2 * Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
+        expect(fixture.sentPartCount).toBeLessThanOrEqual(2 * Math.ceil(fixture.snapshotBytes.length / PART_BYTES));
         expect(fixture.nowMs, `envelope ${faultIndex}: ${JSON.stringify(fault)}`).toBeLessThan(600);
       }
     }
   });
 
-  test('survives any two faults of the first ten envelopes', () => {
+  test('survives two faults among the first ten envelopes', () => {
     for (const first of FAULTS) {
       for (const second of FAULTS) {
         for (let i = 0; i < 10; i++) {
           for (let k = i + 1; k < 10; k += 2) {
-            const fixture = new TransferFixture(1.5 * SLICE_BYTES).start();
+            const fixture = new TransferFixture(1.5 * PART_BYTES).start();
             fixture.planDelivery = (index) => (index === i ? first : index === k ? second : ON_TIME);
             if (fixture.run()?.ok !== true || !fixture.isInstalledIntact)
               expect.fail(`transfer failed, envelopes ${i} and ${k}`);
@@ -102,17 +102,17 @@ describe('a snapshot in transfer', () => {
     }
   });
 
-  test('arrives over a link that loses a tenth of the envelopes, with less than four times its size sent', () => {
+  test('arrives over a link that loses a tenth of the envelopes, and the sender sends less than four times its size', () => {
     const random = new Random('loss');
     const fixture = new TransferFixture(8 * MIB).start();
     fixture.planDelivery = () => (random.chance(0.1) ? LOST : ON_TIME);
     expect(fixture.run()?.ok).toBe(true);
-    expect(fixture.sentPartCount).toBeLessThan((fixture.snapshotBytes.length / SLICE_BYTES) * 4);
+    expect(fixture.sentPartCount).toBeLessThan((fixture.snapshotBytes.length / PART_BYTES) * 4);
   });
 });
 
 describe('SnapshotSender', () => {
-  test('keeps a mebibyte in flight, which fills a link with high latency', () => {
+  test('keeps up to 1 MiB in flight, so that it makes full use of a link with high latency', () => {
     const fixture = new TransferFixture(16 * MIB).start();
     let sentBytes = 0;
     let maxInFlightBytes = 0;
@@ -127,11 +127,11 @@ describe('SnapshotSender', () => {
     expect(fixture.nowMs).toBeLessThan(16 * 11 + 100);
   });
 
-  test("requests the receiver's offset as soon as a part after a lost one has arrived", () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+  test("asks for the receiver's offset as soon as the receiver sees a gap, without waiting for a timeout", () => {
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     let lostCount = 0;
     fixture.planDelivery = (_index, envelope) => {
-      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * SLICE_BYTES || lostCount > 0) return ON_TIME;
+      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * PART_BYTES || lostCount > 0) return ON_TIME;
       lostCount += 1;
       return LOST;
     };
@@ -142,13 +142,13 @@ describe('SnapshotSender', () => {
   });
 
   test('waits for a slow follower, and aborts the transfer to a silent one', () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     // Each part takes two seconds to arrive, but its acknowledgement is prompt.
     fixture.planDelivery = (_index, envelope) => ({
       delaysMs: [envelope.kind === 'snapshotPart' ? 2000 : 1],
     });
     expect(fixture.run(200_000)?.ok).toBe(true);
-    const silentFixture = new TransferFixture(20 * SLICE_BYTES).start();
+    const silentFixture = new TransferFixture(20 * PART_BYTES).start();
     silentFixture.planDelivery = (index) => (index > 12 ? LOST : ON_TIME);
     expect(silentFixture.run()).toMatchObject({
       ok: false,
@@ -159,7 +159,7 @@ describe('SnapshotSender', () => {
   });
 
   test('aborts the transfer to a follower that responds but makes no progress', () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     fixture.planDelivery = (_index, { kind }) => (kind === 'snapshotAck' ? LOST : ON_TIME);
     for (let i = 0; i < 100_000 && fixture.endedTransfers.length === 0; i++) {
       fixture.step();
@@ -171,15 +171,15 @@ describe('SnapshotSender', () => {
   });
 
   test('waits while the follower installs, and times out if no confirmation comes', () => {
-    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
-    fixture.isBusy = true;
+    const fixture = new TransferFixture(3 * PART_BYTES).start();
+    fixture.isInstallBlocked = true;
     for (let i = 0; i < 20 || fixture.nowMs < 20_000; i++) fixture.step();
     expect(fixture.endedTransfers).toEqual([]);
-    fixture.isBusy = false;
+    fixture.isInstallBlocked = false;
     expect(fixture.run()?.ok).toBe(true);
     expect([fixture.installCount, fixture.endedTransfers.length]).toEqual([1, 1]);
-    const slowFixture = new TransferFixture(3 * SLICE_BYTES).start();
-    slowFixture.isBusy = true;
+    const slowFixture = new TransferFixture(3 * PART_BYTES).start();
+    slowFixture.isInstallBlocked = true;
     expect(slowFixture.run(100_000)).toMatchObject({
       ok: false,
       reason: expect.stringContaining('it is not installed'),
@@ -187,7 +187,7 @@ describe('SnapshotSender', () => {
   });
 
   test('requests the confirmation again if it was lost', () => {
-    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(3 * PART_BYTES).start();
     let confirmationCount = 0;
     fixture.planDelivery = (_index, { kind }) => (kind === 'snapshotEnd' && confirmationCount++ < 2 ? LOST : ON_TIME);
     expect(fixture.run()?.ok).toBe(true);
@@ -195,24 +195,24 @@ describe('SnapshotSender', () => {
   });
 
   test('drops a transfer that is no longer needed, without reporting it to the core', () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     for (let i = 0; i < 5; i++) fixture.step();
-    fixture.isNeeded = false;
+    fixture.isSnapshotNeeded = false;
     fixture.step();
     expect(fixture.sender.isIdle).toBe(true);
     expect(fixture.endedTransfers).toEqual([]);
   });
 
   test('continues a transfer that is requested a second time', () => {
-    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(40 * PART_BYTES).start();
     while (fixture.sentPartCount < 8) fixture.step();
     fixture.start();
     expect(fixture.run()?.ok).toBe(true);
-    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
+    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / PART_BYTES));
   });
 
-  test('continues a transfer while the log has the entries after its snapshot, and otherwise begins a new one', () => {
-    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+  test('continues a transfer if the log still has the entries after its snapshot, and otherwise begins a new one', () => {
+    const fixture = new TransferFixture(40 * PART_BYTES).start();
     while (fixture.sentPartCount < 8) fixture.step();
     const position = { index: 15, term: 3 };
     // The snapshot in transfer ends at index 9. `logBase` is the last compacted index of the log.
@@ -230,7 +230,7 @@ describe('SnapshotSender', () => {
   });
 
   test('continues to send a file that newer snapshots have superseded and removed', () => {
-    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+    const fixture = new TransferFixture(40 * PART_BYTES).start();
     while (fixture.sentPartCount < 8) fixture.step();
     fixture.senderFs.remove(fixture.snapshotPath);
     expect(fixture.run()?.ok).toBe(true);
@@ -240,8 +240,8 @@ describe('SnapshotSender', () => {
   });
 
   test('sends no byte of a damaged snapshot, and reports the damage', () => {
-    for (const offset of [3, SLICE_BYTES + 5, 5 * SLICE_BYTES]) {
-      const fixture = new TransferFixture(5 * SLICE_BYTES);
+    for (const offset of [3, PART_BYTES + 5, 5 * PART_BYTES]) {
+      const fixture = new TransferFixture(5 * PART_BYTES);
       const bytes = fixture.snapshotBytes.slice();
       bytes[offset] = (bytes[offset] ?? 0) ^ 4;
       fixture.senderFs.overwriteFile(fixture.snapshotPath, bytes);
@@ -251,7 +251,7 @@ describe('SnapshotSender', () => {
   });
 
   test('never sends bytes that changed after they were verified', () => {
-    const fixture = new TransferFixture(40 * SLICE_BYTES);
+    const fixture = new TransferFixture(40 * PART_BYTES);
     let offerCount = 0;
     fixture.planDelivery = () => {
       offerCount += 1;
@@ -262,28 +262,28 @@ describe('SnapshotSender', () => {
     expect(offerCount).toBeGreaterThan(0);
     fixture.planDelivery = () => ON_TIME;
     const file = fixture.senderFs.open(fixture.snapshotPath, 'readWrite');
-    file.write(Uint8Array.of(1), 30 * SLICE_BYTES);
+    file.write(Uint8Array.of(1), 30 * PART_BYTES);
     expect(() => fixture.run()).toThrow(/the bytes from \d+ on have changed since they were verified$/);
     expect(fixture.sentPartCount).toBeGreaterThan(1);
     expect(fixture.sentPartCount).toBeLessThanOrEqual(40);
     expect(fixture.installCount).toBe(0);
   });
 
-  test('restarts if the checksum of the whole snapshot fails, and aborts if it keeps failing', () => {
-    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
+  test('restarts the transfer if the checksum of the whole snapshot is wrong, and aborts if that keeps happening', () => {
+    const fixture = new TransferFixture(3 * PART_BYTES).start();
     // The part is corrupted in a way that its own checksum does not detect.
-    let isForged = true;
+    let shouldCorruptParts = true;
     const originalReceive = fixture.receiver.receive.bind(fixture.receiver);
     fixture.receiver.receive = (from, part, view) => {
-      if (!isForged || part.offset === 0) return originalReceive(from, part, view);
+      if (!shouldCorruptParts || part.offset === 0) return originalReceive(from, part, view);
       const bytes = new Uint8Array(part.bytes.length);
       return originalReceive(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
     };
     for (let i = 0; i < 8; i++) fixture.step();
-    isForged = false;
+    shouldCorruptParts = false;
     expect(fixture.run()?.ok).toBe(true);
     expect(fixture.isInstalledIntact).toBe(true);
-    const failingFixture = new TransferFixture(3 * SLICE_BYTES).start();
+    const failingFixture = new TransferFixture(3 * PART_BYTES).start();
     const failingOriginalReceive = failingFixture.receiver.receive.bind(failingFixture.receiver);
     failingFixture.receiver.receive = (from, part, view) => {
       const bytes = new Uint8Array(part.bytes.length);
@@ -295,7 +295,7 @@ describe('SnapshotSender', () => {
 });
 
 describe('SnapshotReceiver', () => {
-  test('keeps no parts in memory, so that 32 MiB need only a few MiB', () => {
+  test('does not buffer parts in memory, so that receiving 32 MiB takes only a few MiB of memory', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
     if (typeof collectGarbage !== 'function') throw new Error('A garbage collector was expected');
@@ -315,14 +315,14 @@ describe('SnapshotReceiver', () => {
       };
       const baselineBytes = measureBufferBytes();
       let maxGrowthBytes = 0;
-      for (let offset = 0; offset < totalBytes; offset += SLICE_BYTES) {
-        const bytes = new Uint8Array(SLICE_BYTES).fill(offset / SLICE_BYTES);
+      for (let offset = 0; offset < totalBytes; offset += PART_BYTES) {
+        const bytes = new Uint8Array(PART_BYTES).fill(offset / PART_BYTES);
         const partCrc32 = crc32(bytes);
         const response = receiver.receive(1, { ...partHeader, crc32: 5, offset, partCrc32, bytes }, view);
-        expect(response).toMatchObject({ offset: offset + SLICE_BYTES });
+        expect(response).toMatchObject({ offset: offset + PART_BYTES });
         if (offset % (4 * MIB) === 0) maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
       }
-      // The buffers of the last four MiB may not have been swept yet.
+      // The garbage collector may not have freed the buffers of the last 4 MiB yet.
       expect(maxGrowthBytes).toBeLessThan(8 * MIB);
       receiver.clear();
     } finally {
@@ -340,7 +340,7 @@ describe('SnapshotReceiver', () => {
     expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(385 - 300 + WINDOW_PARTS + 8);
   });
 
-  test('resumes after its own restart, except for the bytes that a power cut may have lost', () => {
+  test('resumes after its own restart, and needs only the unsynced bytes again', () => {
     const fixture = new TransferFixture(24 * MIB).start();
     while (fixture.sentPartCount < 300) fixture.step();
     fixture.restartReceiver();
@@ -349,13 +349,13 @@ describe('SnapshotReceiver', () => {
     expect(fixture.isInstalledIntact).toBe(true);
     // The snapshot has 385 parts, of which 300 were sent before the restart.
     expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(
-      385 - 300 + UNSYNCED_BYTES_MAX / SLICE_BYTES + WINDOW_PARTS + 2,
+      385 - 300 + UNSYNCED_BYTES_MAX / PART_BYTES + WINDOW_PARTS + 2,
     );
   });
 
   test('never mixes a part of an older transfer into a newer one, whenever it arrives', () => {
-    const oldParts = collectParts(new TransferFixture(3 * SLICE_BYTES));
-    const fixture = new TransferFixture(5 * SLICE_BYTES);
+    const oldParts = collectParts(new TransferFixture(3 * PART_BYTES));
+    const fixture = new TransferFixture(5 * PART_BYTES);
     fixture.start();
     fixture.sender.onConnected(2, 0);
     let oldPartAckCount = 0;
@@ -373,8 +373,8 @@ describe('SnapshotReceiver', () => {
   });
 
   test('receives one snapshot at a time, and prefers the newest one of the latest leader', () => {
-    const fixture = new TransferFixture(3 * SLICE_BYTES);
-    const [offer] = collectParts(new TransferFixture(3 * SLICE_BYTES));
+    const fixture = new TransferFixture(3 * PART_BYTES);
+    const [offer] = collectParts(new TransferFixture(3 * PART_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
     const offerFrom = (node: number, term: number, transfer = 2): unknown =>
       fixture.receiver.receive(
@@ -393,8 +393,8 @@ describe('SnapshotReceiver', () => {
   });
 
   test('declines a snapshot that is too large or not needed, and ignores an offer from a deposed leader', () => {
-    const fixture = new TransferFixture(SLICE_BYTES);
-    const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
+    const fixture = new TransferFixture(PART_BYTES);
+    const [offer] = collectParts(new TransferFixture(PART_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
     const sendOffer = (part: Partial<Part>, commit = 0): unknown =>
       fixture.receiver.receive(
@@ -415,9 +415,9 @@ describe('SnapshotReceiver', () => {
   });
 
   test('does not confirm a snapshot before it is installed, and accepts no other one meanwhile', () => {
-    const fixture = new TransferFixture(SLICE_BYTES).start();
-    fixture.isBusy = true;
-    const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
+    const fixture = new TransferFixture(PART_BYTES).start();
+    fixture.isInstallBlocked = true;
+    const [offer] = collectParts(new TransferFixture(PART_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
     while (fixture.receiver.verified === undefined) fixture.step();
     const sendOffer = (commit: number, index: number): unknown =>
@@ -433,7 +433,7 @@ describe('SnapshotReceiver', () => {
   });
 
   test('rejects a snapshot in a newer format, and the sender pauses before it retries', () => {
-    const fixture = new TransferFixture(SLICE_BYTES).start();
+    const fixture = new TransferFixture(PART_BYTES).start();
     const originalAdvance = fixture.receiver.advance.bind(fixture.receiver);
     fixture.receiver.advance = (view) => {
       const event = originalAdvance(view);
@@ -441,14 +441,14 @@ describe('SnapshotReceiver', () => {
     };
     expect(fixture.run()).toMatchObject({
       ok: false,
-      reason: 'its format is unknown there',
+      reason: 'the follower does not support its format',
     });
     expect(fixture.nowMs).toBeGreaterThan(10_000);
     expect(fixture.envelopeCount).toBeLessThan(10);
   });
 
-  test('discards a partial snapshot and frees its space once the log has caught up', () => {
-    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+  test('discards a partial snapshot and frees its space once log replication has made it unnecessary', () => {
+    const fixture = new TransferFixture(20 * PART_BYTES).start();
     while (fixture.sentPartCount < 8) fixture.step();
     expect(fixture.receiverFs.openFileCount).toBe(1);
     fixture.receiver.advance({ ...fixture.receiverView, needsSnapshot: () => false });
