@@ -24,20 +24,20 @@ describe('step() never throws on input from a peer', () => {
     let dropCount = 0;
     const runCount = scaleIterations(500);
     for (let run = 0; run < runCount; run++) {
-      const host = new Host(random);
+      const driver = new CoreDriver(random);
       for (let i = 0; i < 500; i++) {
-        const message = generateMessage(random, host.raft);
+        const message = generateMessage(random, driver.raft);
         try {
-          host.step({ kind: 'message', message });
-          if (random.chance(0.1)) host.step({ kind: 'tick' });
-          if (random.chance(0.1)) host.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
-          if (random.chance(0.02)) host.step({ kind: 'compact', index: host.raft.status.applied });
+          driver.step({ kind: 'message', message });
+          if (random.chance(0.1)) driver.step({ kind: 'tick' });
+          if (random.chance(0.1)) driver.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
+          if (random.chance(0.02)) driver.step({ kind: 'compact', index: driver.raft.status.applied });
         } catch (error) {
           throw new Error(`run ${run}, message ${i}: ${JSON.stringify(message)}`, { cause: error });
         }
-        seenRoles.add(host.raft.status.role);
+        seenRoles.add(driver.raft.status.role);
       }
-      dropCount += host.dropCount;
+      dropCount += driver.dropCount;
     }
     expect([...seenRoles].toSorted()).toEqual(['candidate', 'follower', 'leader', 'preCandidate']);
     expect(dropCount).toBeGreaterThan(10 * runCount);
@@ -46,25 +46,25 @@ describe('step() never throws on input from a peer', () => {
   it('handles random snapshots from members', () => {
     const random = new Random('any snapshot');
     for (let run = 0; run < scaleIterations(400); run++) {
-      const host = new Host(random);
+      const driver = new CoreDriver(random);
       for (let i = 0; i < 50; i++) {
-        const term = Math.max(0, host.raft.status.term + random.int(-1, 1));
+        const term = Math.max(0, driver.raft.status.term + random.int(-1, 1));
         const position = { index: random.int(0, 12), term: random.int(0, 9) };
-        host.step({
+        driver.step({
           kind: 'snapshotArrived',
           snapshot: { from: random.int(0, 6), term, position, config: bootstrapConfig([1, 2, 3]) },
         });
-        host.step({ kind: 'message', message: generateMessage(random, host.raft) });
+        driver.step({ kind: 'message', message: generateMessage(random, driver.raft) });
       }
-      expect(host.raft.status.commit).toBeLessThanOrEqual(host.raft.status.last.index);
+      expect(driver.raft.status.commit).toBeLessThanOrEqual(driver.raft.status.last.index);
     }
   });
 
   it.each([
-    [2, 'entry 2 of term 3 in the log of n2 stands where one of term 1 is committed here'],
+    [2, 'entry 2 of term 3 in the log of n2 conflicts with a committed entry of term 1 on this node'],
     // Entry 1 is covered by a snapshot, so its term is no longer known.
-    [1, 'entry 1 of term 3 in the log of n2 stands where another one is committed here'],
-  ])("stops permanently when a leader's entry %i differs from the committed one", (index, reason) => {
+    [1, 'entry 1 of term 3 in the log of n2 conflicts with a committed entry on this node'],
+  ])("stops permanently when the leader's entry at index %i conflicts with a committed entry", (index, reason) => {
     const raft = createFollower([createEntry(1, 1), createEntry(2, 1), createEntry(3, 1)], 3);
     raft.step(0, { kind: 'applied', index: 3 });
     raft.step(0, { kind: 'compact', index: index === 1 ? 2 : 0 });
@@ -101,7 +101,7 @@ describe('step() never throws on input from a peer', () => {
       raft.step(0, { kind: 'message', message });
       return listDropReasons(drainAll(raft));
     };
-    const expectedReasons = ['the entries do not follow one another'];
+    const expectedReasons = ['the entries have invalid indexes or terms'];
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(3, 3)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 2)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 4)])).toEqual(expectedReasons);
@@ -111,12 +111,14 @@ describe('step() never throws on input from a peer', () => {
   it('drops a message that claims to come from this node itself', () => {
     const raft = createFollower([], 0);
     raft.step(0, { kind: 'message', message: { kind: 'heartbeatReply', from: 1, to: 1, term: 0, round: 1 } });
-    expect(listDropReasons(drainAll(raft))).toEqual(['not for this node, or from itself']);
+    expect(listDropReasons(drainAll(raft))).toEqual([
+      'it is addressed to another node, or claims to come from this node',
+    ]);
   });
 });
 
-/** A host that persists and applies every output immediately. */
-class Host {
+/** Drives a core as a node would, except that it persists and applies every output immediately. */
+class CoreDriver {
   readonly raft: Raft;
   dropCount = 0;
   #nowMs = 0;
@@ -195,8 +197,7 @@ function listDropReasons(outputs: readonly Output[]): readonly string[] {
 }
 
 /**
- * Generates a message with arbitrary contents. Its terms and indexes are near those of the core, so that it passes the first
- * checks.
+ * Generates a random message. Its terms and indexes are close to those of the core, so that the core does not simply discard it.
  */
 function generateMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;

@@ -43,7 +43,7 @@ function createEntry(term: number, index: number): Entry {
 }
 
 describe('a write with a snapshot', () => {
-  it('discards the log on disk if an earlier snapshot in the same write replaced it (sim --seed 157944)', () => {
+  it('discards the log on disk if an earlier snapshot in the same write has already replaced the log (sim --seed 157944)', () => {
     const raft = createFollower({ entries: [1, 2, 3, 4, 5].map((index) => createEntry(1, index)) });
     const config = bootstrapConfig([1, 2, 3]);
     const deliverSnapshot = (index: number): void =>
@@ -67,7 +67,8 @@ describe('a write with a snapshot', () => {
 
   it('keeps the log on disk only if its entries match the snapshot', () => {
     const position = { index: 4, term: 2 };
-    // The new entries are not written yet. Entry 4 on disk is the old leader's, so entries 5 and 6 must not be appended after it.
+    // The new entries are not written yet. Entry 4 on disk is from the old leader, so the log on disk must be discarded before
+    // entries 5 and 6 are appended.
     expect(getWriteAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
@@ -97,23 +98,20 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
     hardState: { term: 1, vote: 1, commit: 1 },
   } as const;
 
-  it('stops another leader of the same term', () => {
+  it('stops the receiver if the receiver is the leader of the same term', () => {
     const raft = createFollower(onlyVoter);
     raft.step(5000, { kind: 'campaign' });
     expect(findStopReason(raft, 2)).toBe('n2 leads term 2, and so does this node');
   });
 
-  it('stops a sole voter that has not voted for that leader', () => {
-    expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(/^n2 leads term 2, and this node has not elected it/);
+  it('stops the receiver if the receiver is the only voter and has not voted for that leader', () => {
+    expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(/^n2 leads term 2, but this node is the only voter/);
   });
 
   it.each<[string, Partial<RaftOptions>]>([
     ['there are other voters', { voters: [1, 2, 3] }],
     ['the node has no log, as when its disk was replaced', { entries: [] }],
-    [
-      'the node is fetching its lost log again, and has only an old part of it so far',
-      { lostLog: { index: 9, term: 1 } },
-    ],
+    ['the node lost its log, and has recovered only the beginning so far', { lostLog: { index: 9, term: 1 } }],
   ])('is accepted if %s', (_description, options) => {
     expect(findStopReason(createFollower({ ...onlyVoter, ...options }), 2)).toBeUndefined();
   });
@@ -169,7 +167,7 @@ describe('a disk that hangs', () => {
     ]);
   });
 
-  it('lets the follower merge two out-of-order acknowledgements into the highest index and round', () => {
+  it('makes the follower merge two out-of-order acknowledgements into one with the highest index and the highest round', () => {
     const sent = collectRepliesAfterHang(false, 3, (round) => (round === 2 ? createProbe(0, 2) : createProbe(1, 1)));
     expect(sent).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
   });
@@ -189,7 +187,7 @@ describe('a disk that hangs', () => {
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });
-  it('delays counting entries from an older leader as durable until all writes have finished', () => {
+  it('keeps entries from an older leader from counting as durable until all pending writes have finished', () => {
     const raft = createFollower();
     const receive = (term: number, index: number, entries: readonly Entry[]): void => {
       const prev = { index, term: Math.min(index, 1) };
@@ -207,7 +205,7 @@ describe('a disk that hangs', () => {
     expect(raft.status.durable).toBe(2);
   });
 
-  it('delays changes of the durable hard state until the write has finished', () => {
+  it('keeps `durableHardState` unchanged until the write has finished', () => {
     const raft = createFollower({ hardState: { term: 1, vote: 3, commit: 0 } });
     const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: encodeUtf8('x') })];
     const message: MessageBody = {

@@ -12,7 +12,7 @@ const SETTINGS = [true, false].flatMap((preVote) =>
   [true, false].flatMap((checkQuorum) => [true, false].map((stickiness) => ({ preVote, checkQuorum, stickiness }))),
 );
 
-/** The core of n1 in a cluster of three, with a disk that syncs at once. */
+/** The Raft state machine of n1 in a cluster of three. Its writes become durable at once. */
 class Server {
   readonly raft: Raft;
   readonly sentMessages: Message[] = [];
@@ -114,6 +114,6 @@ describe.each(SETTINGS)('%j', (config) => {
   });
 });
 
-test.each(['preVote', 'checkQuorum', 'stickiness'])('lease reads need %s', (name) => {
+test.each(['preVote', 'checkQuorum', 'stickiness'])('enabling lease reads throws if %s is off', (name) => {
   expect(() => new Server({ leaseReads: true, [name]: false })).toThrow('Lease reads need');
 });

@@ -5,9 +5,7 @@ import { Progress } from '../../src/raft/progress.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
 
-/**
- * The state of a leader that has not compacted its log (`base` is the last compacted index) and is in its first heartbeat round.
- */
+/** The state of a leader that has not compacted its log and is in its first heartbeat round. */
 const LEADER = { compactedIndex: 0, round: 1 };
 
 const LARGE_WINDOW = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
@@ -25,11 +23,12 @@ function filterAppends(packets: readonly Packet[], to: number): readonly Packet[
   return packets.filter((packet) => packet.to === to && packet.kind === 'message' && packet.message.kind === 'append');
 }
 
+/** Returns the terms of 20,000 consecutive entries that all belong to `term`. */
 function repeatTerm(term: number): readonly number[] {
   return Array.from({ length: 20_000 }, () => term);
 }
 
-function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
+function createNetworkWithLeader(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
   const network = new RaftNetwork(options);
   network.step(1, { kind: 'campaign' });
   network.deliverAll();
@@ -40,7 +39,7 @@ function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>
 describe('Progress', () => {
   it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
     const progress = createReplicatingProgress({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
-    for (const last of [2, 5, 9]) progress.recordSent(last, 1, 0);
+    for (const lastIndex of [2, 5, 9]) progress.recordSent(lastIndex, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
     progress.recordAck(4, LEADER, 0);
     expect(progress.isFull).toBe(false);
@@ -62,14 +61,14 @@ describe('Progress', () => {
     expect(progress.isFull).toBe(false);
   });
 
-  it('reports whether an acknowledgement advances the match index, and replicates from there', () => {
+  it('reports whether an acknowledgement advances the match index, and continues to replicate after that index', () => {
     const progress = new Progress(2, 8, 0, LARGE_WINDOW);
     expect(progress.recordAck(3, LEADER, 0)).toBe(true);
     expect(progress.view).toEqual({ id: 2, mode: 'replicate', match: 3, next: 4 });
     expect(progress.recordAck(3, LEADER, 0)).toBe(false);
   });
 
-  it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
+  it('never probes at an acknowledged entry, and forgets the messages in flight when it enters probe mode', () => {
     const progress = createReplicatingProgress(LARGE_WINDOW);
     progress.recordAck(5, LEADER, 0);
     progress.recordSent(9, 10, 0);
@@ -88,14 +87,14 @@ describe('Progress', () => {
     expect(progress.view).toMatchObject({ mode: 'replicate', next: 6 });
   });
 
-  it('counts messages in flight only in replicate mode', () => {
+  it('recordSent() fails an assertion outside replicate mode', () => {
     expect(() => new Progress(2, 1, 0, LARGE_WINDOW).recordSent(1, 1, 0)).toThrow(AssertionError);
   });
 });
 
 describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
     network.deliverAll();
@@ -103,7 +102,7 @@ describe('replication', () => {
   });
 
   it('limits the bytes in flight to the window', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
@@ -112,7 +111,7 @@ describe('replication', () => {
   });
 
   it('splits a long log into appends of bounded size', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     // Each entry has 28 bytes, so four entries fit into an append of 115 bytes.
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
     for (const packet of filterAppends(network.messages.heldMessages, 2)) {
@@ -124,7 +123,7 @@ describe('replication', () => {
   });
 
   it('probes a silent follower once per heartbeat, without resending the entries', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1 });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1 });
     let sentPackets: Packet[] = [];
     network.messages.startDropping((packet) => {
       if (packet.to === 3) sentPackets.push(packet);
@@ -145,7 +144,7 @@ describe('replication', () => {
     ).toBe(true);
   });
 
-  it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
+  it('reconciles two diverged logs of 40,000 entries in a few messages if the entries belong to only a few terms', () => {
     const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
     const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
     let rejectionCount = 0;

@@ -7,22 +7,22 @@ import { InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
 /**
- * Partitions the leader n1, whose clock runs at `rate`, and stops its timers. The other nodes elect a new leader as soon as their
+ * Partitions the leader n1, whose clock runs at `clockRate`, and stops its timers. The other nodes elect a new leader as soon as their
  * promise not to vote expires, and commit a write. Then a client reads at n1.
  *
  * @returns `waits for majority` if the read is pending, `served` if it completed, or the name of the violated invariant
  */
-function readAtSlowLeader(rate: number, leaseDrift: number): string {
+function readAtSlowLeader(clockRate: number, leaseDrift: number): string {
   const network = new RaftNetwork({
     nodes: 3,
     seed: 1,
     config: { leaseReads: true, leaseDrift },
-    clockRates: new Map([[1, rate]]),
+    clockRates: new Map([[1, clockRate]]),
   });
   network.step(1, { kind: 'campaign' });
   network.deliverAll();
-  // The heartbeat that n1 sends after 50 ms on its own clock starts the lease. The promises expire 250 ms later.
-  const firstHeartbeatMs = 50 / rate;
+  // n1 sends a heartbeat after 50 ms on its own clock, which starts the lease. The followers then promise not to vote for 250 ms.
+  const firstHeartbeatMs = 50 / clockRate;
   network.advance(firstHeartbeatMs);
   network.deliverAll();
   network.partition([[1], [2, 3]]);
@@ -53,7 +53,7 @@ describe('a lease', () => {
     expect(readAtSlowLeader(0.75, 0.2)).toBe('linearizable read');
   });
 
-  it('exists only with leaseReads, which also disables quiescence', () => {
+  it('exists only if leaseReads is on, and that setting also keeps an idle leader from quiescing', () => {
     const network = new RaftNetwork({ nodes: 1, seed: 1 });
     network.advance(600);
     expect(network.node(1).core.status).toMatchObject({ role: 'leader', leaseUntilMs: 0 });
@@ -69,16 +69,16 @@ describe('a lease', () => {
   });
 });
 
-/** A core that is driven directly, without a network. It has just restarted, or is a new node if `isFresh` is set. */
+/** A Raft instance that is driven directly, without a network. It has just restarted, unless `isNewNode` is set. */
 class Voter {
   readonly #raft: Raft;
 
-  constructor(config: { readonly leaseReads: boolean; readonly isFresh?: boolean }) {
+  constructor(config: { readonly leaseReads: boolean; readonly isNewNode?: boolean }) {
     this.#raft = new Raft({
       id: 1,
       voters: [1, 2, 3],
       nowMs: 0,
-      hardState: { term: config.isFresh === true ? 0 : 1, vote: 0, commit: 0 },
+      hardState: { term: config.isNewNode === true ? 0 : 1, vote: 0, commit: 0 },
       base: { index: 0, term: 0 },
       entries: [],
       random: new Random(1),
@@ -95,7 +95,7 @@ class Voter {
     this.#raft.step(nowMs, { kind: 'message', message });
   }
 
-  /** Sends a request for votes in `term`, and returns whether it is granted. */
+  /** Delivers a RequestVote from n3 for `term`, and returns whether this voter grants it. */
   grantsVote(nowMs: number, term: number, isPreVote: boolean, transfer?: { term: number; round: number }): boolean {
     const header = { from: 3, to: 1, term };
     const vote = { ...header, kind: 'vote', isPreVote, last: { index: 9, term: 1 } } as const;
@@ -122,8 +122,8 @@ class Voter {
 const HEARTBEAT: Message = { kind: 'heartbeat', from: 2, to: 1, term: 1, commit: 0, round: 4 };
 
 /**
- * Returns whether a voter that has received heartbeat round 4 of term 1 votes for the target of a leadership transfer that began
- * in the given term and round.
+ * Returns whether a voter grants its vote to the target of a leadership transfer. The transfer began in the given term and
+ * heartbeat round. The last heartbeat that the voter received was round 4 of term 1.
  */
 function grantsTransferVote(term: number, round: number): boolean {
   const voter = new Voter({ leaseReads: true });
@@ -145,12 +145,12 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
     }
   });
 
-  it('does not apply to the target of a transfer, unless the voter has received a later heartbeat round', () => {
+  it('does not apply to the target of a leadership transfer, unless the voter has received a heartbeat sent after the transfer began', () => {
     expect([3, 4, 5].map((round) => grantsTransferVote(1, round))).toEqual([false, true, true]);
     expect(grantsTransferVote(2, 1)).toBe(true);
   });
 
-  it('is waived only for a transfer that began in the term just before the election', () => {
+  it('is waived for a leadership transfer only if the transfer began in the term just before the election', () => {
     const votes = [1, 2, 3, 4].map((term) => {
       const voter = new Voter({ leaseReads: true });
       voter.receive(300, HEARTBEAT);
@@ -164,7 +164,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
     expect(new Voter({ leaseReads: true }).grantsVote(249, 2, false, { term: 1, round: 9 })).toBe(false);
     expect(new Voter({ leaseReads: true }).grantsVote(250, 2, true)).toBe(true);
     expect(new Voter({ leaseReads: false }).grantsVote(1, 2, true)).toBe(true);
-    expect(new Voter({ leaseReads: true, isFresh: true }).grantsVote(1, 2, true)).toBe(true);
+    expect(new Voter({ leaseReads: true, isNewNode: true }).grantsVote(1, 2, true)).toBe(true);
   });
 
   it('also keeps the voter from campaigning', () => {

@@ -6,7 +6,7 @@ import { makeEntry, readEntrySize } from '../../src/raft/entry.ts';
 import { RaftLog } from '../../src/raft/log.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 
-const START = { index: 0, term: 0 };
+const LOG_START = { index: 0, term: 0 };
 const CONFIG = bootstrapConfig([1, 2, 3]);
 
 function createEntry(index: number, term: number): Entry {
@@ -35,7 +35,7 @@ describe('RaftLog', () => {
   });
 
   it('takeUnsaved() reports the entry after which a truncated log continues', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 1);
     log.truncateAfter(1);
     log.append(createEntries(2, 2), 2);
     expect(log.takeUnsaved()).toEqual({ after: 1, entries: createEntries(2, 2) });
@@ -43,13 +43,13 @@ describe('RaftLog', () => {
   });
 
   it('takeUnsaved() reports a truncation even if nothing was appended', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.truncateAfter(2);
     expect(log.takeUnsaved()).toEqual({ after: 2, entries: [] });
   });
 
-  it('countBefore() counts the newest entries that fit a limit of count and size', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1, 1), 4);
+  it('countBefore() counts how many entries, going backwards from an index, fit within a count limit and a size limit', () => {
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1, 1), 4);
     const entryBytes = readEntrySize(createEntry(1, 1).chunk, createEntry(1, 1).start);
     expect(log.countTrailingEntries(3, 9, Infinity)).toBe(3);
     expect(log.countTrailingEntries(4, 2, Infinity)).toBe(2);
@@ -62,14 +62,14 @@ describe('RaftLog', () => {
   });
 
   it('truncating entries that were never passed to a write does not truncate the log on disk', () => {
-    const log = new RaftLog(START, CONFIG, [], 0);
+    const log = new RaftLog(LOG_START, CONFIG, [], 0);
     log.append(createEntries(1, 1, 1), 1);
     log.truncateAfter(1);
     expect(log.takeUnsaved()).toEqual({ after: 0, entries: createEntries(1, 1) });
   });
 
-  it('markPersisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1), 0);
+  it('markPersisted() ignores a finished write whose entries a later leader has replaced (the ABA race of etcd raft#8)', () => {
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1), 0);
     // The leaders of terms 1, 2 and 3 each write an entry at index 2. Only the last of these writes makes that index durable.
     log.append(createEntries(2, 1), 1);
     const firstMark = log.verifiedMark;
@@ -89,7 +89,7 @@ describe('RaftLog', () => {
   });
 
   it('markPersisted() never lowers the durable index, even if writes finish out of order', () => {
-    const log = new RaftLog(START, CONFIG, [], 0);
+    const log = new RaftLog(LOG_START, CONFIG, [], 0);
     log.append(createEntries(1, 1), 1);
     const firstMark = log.verifiedMark;
     log.append(createEntries(2, 1), 1);
@@ -99,8 +99,8 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('the mark covers only the entries that are known to match the log of the current leader', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
+  it('markVerified() records the last index that is known to match the current leader, and never lowers it within a term', () => {
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.markVerified(2, 1);
     expect(log.verifiedMark).toEqual({ acceptedTerm: 2, index: 1 });
     log.markVerified(2, 3);
@@ -108,14 +108,14 @@ describe('RaftLog', () => {
     expect(log.verifiedMark).toEqual({ acceptedTerm: 2, index: 3 });
   });
 
-  it('reset() drops the log, or keeps the matching tail and a pending truncation', () => {
-    const droppedLog = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
+  it('reset() to a snapshot drops all entries, unless keepLog is set, in which case a pending truncation is still written', () => {
+    const droppedLog = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 1);
     droppedLog.reset({ index: 2, term: 2 }, CONFIG, false, 2);
     expect(droppedLog.last).toEqual({ index: 2, term: 2 });
     expect([droppedLog.commit, droppedLog.durable]).toEqual([2, 1]);
     expect(droppedLog.takeUnsaved()).toBeUndefined();
 
-    const keptLog = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
+    const keptLog = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 1);
     keptLog.truncateAfter(1);
     keptLog.append(createEntries(2, 2), 2);
     keptLog.reset({ index: 2, term: 2 }, CONFIG, true, 2);
@@ -123,7 +123,7 @@ describe('RaftLog', () => {
   });
 
   it('compact() drops entries and keeps the indexes of the others', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 2, 2), 4);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 2, 2), 4);
     log.compact(2);
     expect([log.base, log.last]).toEqual([
       { index: 2, term: 1 },
@@ -136,12 +136,12 @@ describe('RaftLog', () => {
   });
 
   it('compact() beyond the commit index fails an assertion', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1), 1);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1), 1);
     expect(() => log.compact(2)).toThrow(AssertionError);
   });
 
   it('slice() returns as many entries as fit, but at least one', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 1), 0);
     const entryBytes = createEntry(1, 1).encoded.length;
     expect(log.slice(1, 3, 1)).toHaveLength(1);
     expect(log.slice(1, 3, 2 * entryBytes)).toHaveLength(2);
@@ -149,7 +149,7 @@ describe('RaftLog', () => {
   });
 
   it('findConflictHint() skips a whole term of conflicts at once (§5.3)', () => {
-    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 4, 4, 4, 6), 0);
+    const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1, 1, 4, 4, 4, 6), 0);
     expect(log.findConflictHint(6, 5)).toEqual({ index: 5, term: 4 });
     expect(log.findConflictHint(5, 3)).toEqual({ index: 2, term: 1 });
     expect(log.findConflictHint(5, 0)).toEqual({ index: 0, term: 0 });

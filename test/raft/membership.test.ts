@@ -29,7 +29,7 @@ describe('a membership change', () => {
 describe('applyMemberChanges()', () => {
   const threeVoters = bootstrapConfig([1, 2, 3], new Map([[1, 'one']]));
 
-  it('distinguishes a member that was added again from its earlier membership', () => {
+  it('records the log index at which a member was added, so that a re-added member differs from the removed one', () => {
     const added = applyMemberChanges(threeVoters, [{ kind: 'add', node: 4, address: 'four' }], 10);
     if (!added.ok) throw new Error(added.problem);
     expect([...added.config.since]).toEqual([[4, 10]]);
@@ -49,7 +49,7 @@ describe('applyMemberChanges()', () => {
     expect([...leaveJointConfig(change.config).addresses]).toEqual([]);
   });
 
-  it('rejects removing and adding a node in one change, since it may have lost its data and would count as an old voter', () => {
+  it('rejects a change that removes and re-adds a node, because the node would count as an old voter even if it lost its data', () => {
     const change = applyMemberChanges(
       threeVoters,
       [

@@ -14,24 +14,24 @@ import { scaleIterations } from '../support/iterations.ts';
 
 const { electionMs, heartbeatMs } = RAFT_CONFIG;
 
-/** A single core whose writes are durable immediately. The messages that it sends are collected. */
-class SingleCore {
+/** A single Raft instance whose writes are durable immediately. The messages that it sends are collected. */
+class SingleNode {
   readonly raft: Raft;
   sentMessages: Message[] = [];
   outputs: Output[] = [];
   nowMs = 0;
 
   constructor(options: {
-    readonly voters: number;
-    readonly terms?: readonly Term[];
+    readonly voterCount: number;
+    readonly logTerms?: readonly Term[];
     readonly term?: Term;
     readonly vote?: number;
     readonly seed?: number;
   }) {
-    const terms = options.terms ?? [];
+    const terms = options.logTerms ?? [];
     this.raft = new Raft({
       id: 1,
-      voters: Array.from({ length: options.voters }, (_, i) => i + 1),
+      voters: Array.from({ length: options.voterCount }, (_, i) => i + 1),
       nowMs: 0,
       hardState: { term: Math.max(options.term ?? 0, terms.at(-1) ?? 0), vote: options.vote ?? 0, commit: 0 },
       base: { index: 0, term: 0 },
@@ -54,7 +54,7 @@ class SingleCore {
     this.step({ kind: 'message', message: { ...body, from, to: 1, term } });
   }
 
-  /** Advances the time until the core's timer fires. */
+  /** Advances the time until the next Raft timer fires. */
   fireNextTimer(): void {
     this.nowMs = this.raft.deadlineMs;
     this.step({ kind: 'tick' });
@@ -92,7 +92,7 @@ function createEntry(index: number, term: Term): Entry {
 
 /** Returns the deadlines of twenty elections that get no replies. */
 function collectDeadlines(seed: number): readonly number[] {
-  const core = new SingleCore({ voters: 3, seed });
+  const core = new SingleNode({ voterCount: 3, seed });
   return Array.from({ length: 20 }, () => {
     core.fireNextTimer();
     return core.raft.deadlineMs;
@@ -104,13 +104,13 @@ const LOG_START = { index: 0, term: 0 };
 describe('§5.1 terms', () => {
   const heartbeat: MessageBody = { kind: 'heartbeat', commit: 0, round: 1 };
 
-  it.each<[Role, (core: SingleCore) => void]>([
+  it.each<[Role, (core: SingleNode) => void]>([
     ['follower', () => undefined],
     ['preCandidate', (core) => core.step({ kind: 'campaign' })],
     ['candidate', (core) => core.campaign()],
     ['leader', (core) => core.becomeLeader()],
   ])('a %s that sees a higher term becomes a follower in that term', (role, prepare) => {
-    const core = new SingleCore({ voters: 3 });
+    const core = new SingleNode({ voterCount: 3 });
     prepare(core);
     expect(core.role).toBe(role);
     core.receive(2, 9, heartbeat);
@@ -118,7 +118,7 @@ describe('§5.1 terms', () => {
   });
 
   it('a request of an earlier term is rejected with the current term', () => {
-    const core = new SingleCore({ voters: 3, term: 5 });
+    const core = new SingleNode({ voterCount: 3, term: 5 });
     core.receive(2, 3, {
       kind: 'append',
       prev: LOG_START,
@@ -134,11 +134,11 @@ describe('§5.1 terms', () => {
 
 describe('§5.2 leader election', () => {
   it('a node starts as a follower', () => {
-    expect(new SingleCore({ voters: 3 }).role).toBe('follower');
+    expect(new SingleNode({ voterCount: 3 }).role).toBe('follower');
   });
 
-  it('election timeouts are spread over [electionMs, 2 electionMs)', () => {
-    const deadlines = Array.from({ length: 400 }, (_, seed) => new SingleCore({ voters: 3, seed }).raft.deadlineMs);
+  it('election timeouts are spread evenly between electionMs and twice electionMs', () => {
+    const deadlines = Array.from({ length: 400 }, (_, seed) => new SingleNode({ voterCount: 3, seed }).raft.deadlineMs);
     expect(Math.min(...deadlines)).toBeGreaterThanOrEqual(electionMs);
     expect(Math.max(...deadlines)).toBeLessThan(2 * electionMs);
     for (let tenth = 0; tenth < 10; tenth++) {
@@ -152,7 +152,7 @@ describe('§5.2 leader election', () => {
   });
 
   it('a random timeout is chosen once per reset, not on every tick (etcd#4887)', () => {
-    const core = new SingleCore({ voters: 3 });
+    const core = new SingleNode({ voterCount: 3 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 0; core.nowMs < electionMs; core.nowMs += 10) core.step({ kind: 'tick' });
     expect(core.raft.deadlineMs).toBe(deadlineMs);
@@ -166,7 +166,7 @@ describe('§5.2 leader election', () => {
   });
 
   it('a follower that times out starts a pre-vote, and then an election in a new term', () => {
-    const core = new SingleCore({ voters: 3, term: 4 });
+    const core = new SingleNode({ voterCount: 3, term: 4 });
     core.fireNextTimer();
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
     core.receive(2, 5, { kind: 'voteReply', isPreVote: true, granted: true });
@@ -177,7 +177,7 @@ describe('§5.2 leader election', () => {
   });
 
   it("heartbeats reset a follower's election timer, and pre-votes of other nodes do not", () => {
-    const core = new SingleCore({ voters: 3, term: 1 });
+    const core = new SingleNode({ voterCount: 3, term: 1 });
     core.receive(2, 1, { kind: 'heartbeat', commit: 0, round: 1 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 50; core.nowMs < deadlineMs - 20; core.nowMs += 20)
@@ -205,8 +205,8 @@ describe('§5.2 leader election', () => {
     [4, [2, 3], [], 'leader'],
   ] as const)(
     'with %i voters, votes from %j and rejections from %j, the candidate ends as a %s',
-    (voters, grantingVoters, rejectingVoters, role) => {
-      const core = new SingleCore({ voters });
+    (voterCount, grantingVoters, rejectingVoters, role) => {
+      const core = new SingleNode({ voterCount });
       core.campaign();
       for (const from of grantingVoters) core.receive(from, 1, { kind: 'voteReply', isPreVote: false, granted: true });
       for (const from of rejectingVoters)
@@ -215,8 +215,8 @@ describe('§5.2 leader election', () => {
     },
   );
 
-  it('a failed pre-vote reports the votes received and needed, and counts a duplicate once', () => {
-    const core = new SingleCore({ voters: 5 });
+  it('a failed pre-vote reports how many votes it received and needed, and a duplicated vote counts once', () => {
+    const core = new SingleNode({ voterCount: 5 });
     core.step({ kind: 'campaign' });
     for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', isPreVote: true, granted: true });
     core.fireNextTimer();
@@ -243,26 +243,26 @@ describe('§5.2 leader election', () => {
       [2, 3, false],
       [3, 2, false],
     ] as const) {
-      const core = new SingleCore({ voters: 3, term: 1, vote });
+      const core = new SingleNode({ voterCount: 3, term: 1, vote });
       core.receive(candidate, 1, { kind: 'vote', isPreVote: false, last: LOG_START });
       expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', granted }]);
     }
   });
 
   it('a candidate becomes a follower when it hears from the leader of its term', () => {
-    const core = new SingleCore({ voters: 3 });
+    const core = new SingleNode({ voterCount: 3 });
     core.campaign();
     core.receive(2, 1, { kind: 'append', prev: LOG_START, entries: [], commit: 0, round: 1 });
     expect(core.raft.status).toMatchObject({ role: 'follower', leader: 2, term: 1 });
   });
 
   it('a leader sends heartbeats at its interval', () => {
-    const core = new SingleCore({ voters: 3 });
+    const core = new SingleNode({ voterCount: 3 });
     core.becomeLeader();
-    for (let beat = 1; beat <= 3; beat++) {
+    for (let heartbeatCount = 1; heartbeatCount <= 3; heartbeatCount++) {
       core.sentMessages = [];
       core.fireNextTimer();
-      expect(core.nowMs).toBe(beat * heartbeatMs);
+      expect(core.nowMs).toBe(heartbeatCount * heartbeatMs);
       expect(core.sentMessages.filter(({ kind }) => kind === 'heartbeat').map(({ to }) => to)).toEqual([2, 3]);
     }
   });
@@ -278,7 +278,7 @@ describe('§5.2 leader election', () => {
 
 describe('§5.3 log replication', () => {
   it('a leader begins its term with a no-op, and sends each entry with the position of the previous one', () => {
-    const core = new SingleCore({ voters: 3, terms: [1, 1] });
+    const core = new SingleNode({ voterCount: 3, logTerms: [1, 1] });
     core.becomeLeader();
     expect(core.raft.status.last).toEqual({ index: 3, term: 2 });
     core.receive(2, 2, { kind: 'appendReply', match: 3, round: 1 });
@@ -298,9 +298,9 @@ describe('§5.3 log replication', () => {
     [4, [2], false],
     [4, [2, 3], true],
   ] as const)(
-    'with %i voters and acknowledgements from %j, the entry is committed: %s',
-    (voters, acknowledgingVoters, isCommitted) => {
-      const core = new SingleCore({ voters });
+    'with %i voters and acknowledgements from %j, whether the entry is committed is %s',
+    (voterCount, acknowledgingVoters, isCommitted) => {
+      const core = new SingleNode({ voterCount });
       core.becomeLeader();
       for (const from of acknowledgingVoters) core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
       expect(core.raft.status.commit).toBe(isCommitted ? 1 : 0);
@@ -316,13 +316,16 @@ describe('§5.3 log replication', () => {
     [1, 2, 'appendReject', 1],
     [3, 3, 'appendReject', 3],
     [2, 1, 'appendReject', 2],
-  ] as const)('a follower with 1@1 2@2 replies to an append after %i@%i with %s', (index, term, kind, replyIndex) => {
-    const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
-    core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
-    expect(core.sentMessages).toMatchObject([
-      kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejectedIndex: replyIndex },
-    ]);
-  });
+  ] as const)(
+    'a follower with the log 1@1 2@2 (index@term) replies to an append whose previous entry is %i@%i with %s',
+    (index, term, kind, replyIndex) => {
+      const core = new SingleNode({ voterCount: 3, logTerms: [1, 2], term: 3 });
+      core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
+      expect(core.sentMessages).toMatchObject([
+        kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejectedIndex: replyIndex },
+      ]);
+    },
+  );
 
   it.each([
     // The columns are the previous index and term, the terms of the new entries, and the terms in the resulting log.
@@ -333,31 +336,31 @@ describe('§5.3 log replication', () => {
     [1, 1, [], [1, 2]],
     [1, 1, [2], [1, 2]],
   ] as const)(
-    'a follower with 1@1 2@2 that receives an append after %i@%i with entries of terms %j ends with the terms %j',
+    'given the log 1@1 2@2, an append with previous entry %i@%i and new terms %j leaves a follower with the terms %j',
     (index, term, newTerms, expectedTerms) => {
-      const core = new SingleCore({ voters: 3, terms: [1, 2], term: 4 });
+      const core = new SingleNode({ voterCount: 3, logTerms: [1, 2], term: 4 });
       const entries = newTerms.map((entryTerm, i) => createEntry(index + 1 + i, entryTerm));
       core.receive(2, 4, { kind: 'append', prev: { index, term }, entries, commit: 0, round: 1 });
       expect(core.raft.getLastEntries(10).map((logEntry) => logEntry.term)).toEqual(expectedTerms);
     },
   );
 
-  it("a follower commits up to the leader's commit index, but only entries that the append verified", () => {
-    for (const [count, leaderCommit, commit] of [
+  it("a follower adopts the leader's commit index, but only up to the last entry of the append", () => {
+    for (const [entryCount, leaderCommit, expectedCommit] of [
       [2, 1, 1],
       [2, 2, 2],
       [2, 9, 2],
       [1, 2, 1],
     ] as const) {
-      const core = new SingleCore({ voters: 3, term: 1 });
-      const entries = [createEntry(1, 1), createEntry(2, 1)].slice(0, count);
+      const core = new SingleNode({ voterCount: 3, term: 1 });
+      const entries = [createEntry(1, 1), createEntry(2, 1)].slice(0, entryCount);
       core.receive(2, 1, { kind: 'append', prev: LOG_START, entries, commit: leaderCommit, round: 1 });
-      expect(core.raft.status.commit).toBe(commit);
+      expect(core.raft.status.commit).toBe(expectedCommit);
     }
   });
 
   it('hard state and entries are in one write, so that no entry is durable before its term', () => {
-    const core = new SingleCore({ voters: 3, terms: [1] });
+    const core = new SingleNode({ voterCount: 3, logTerms: [1] });
     core.receive(2, 5, {
       kind: 'append',
       prev: { index: 1, term: 1 },
@@ -369,7 +372,7 @@ describe('§5.3 log replication', () => {
     expect(writes).toMatchObject([{ seq: 1, hardState: { term: 5, vote: 0 }, append: { after: 1 } }]);
   });
 
-  // The leader of term 8 in Figure 7 and its followers (a) to (f).
+  // These are the logs in Figure 7: first that of the leader of term 8, then those of its followers (a) to (f).
   const LEADER_TERMS = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   it.each<[string, readonly Term[], number]>([
     ['a', [1, 1, 1, 4, 4, 5, 5, 6, 6], 1],
@@ -415,10 +418,10 @@ describe('§5.4.1 election restriction', () => {
     [[2], 2, 1, false],
     [[1, 2], 2, 1, false],
   ] as const)(
-    'a voter with log terms %j grants its vote to a candidate whose log ends at %i@%i: %s',
-    (terms, index, term, granted) => {
+    'a voter with log terms %j replies to a candidate whose log ends at %i@%i with granted = %s',
+    (logTerms, index, term, granted) => {
       for (const isPreVote of [false, true]) {
-        const core = new SingleCore({ voters: 3, terms });
+        const core = new SingleNode({ voterCount: 3, logTerms });
         core.receive(2, 3, { kind: 'vote', isPreVote, last: { index, term } });
         expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', isPreVote, granted }]);
       }
@@ -431,10 +434,13 @@ describe('§5.4.2 entries of earlier terms', () => {
     [1, 0],
     [2, 0],
     [3, 3],
-  ])('with the log 1@1 2@2 3@3 (no-op) and a majority at entry %i, the commit index is %i', (match, commit) => {
-    const core = new SingleCore({ voters: 3, terms: [1, 2] });
-    core.becomeLeader();
-    core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
-    expect(core.raft.status.commit).toBe(commit);
-  });
+  ])(
+    'if the leader of term 3 has the log 1@1 2@2 3@3 and a majority has replicated up to index %i, the commit index is %i',
+    (match, commit) => {
+      const core = new SingleNode({ voterCount: 3, logTerms: [1, 2] });
+      core.becomeLeader();
+      core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
+      expect(core.raft.status.commit).toBe(commit);
+    },
+  );
 });

@@ -12,13 +12,13 @@ function isMajority(subset: readonly number[], all: readonly number[]): boolean 
 }
 
 /** Returns the largest value that all members of some majority have reached. */
-function bruteForceValue(voters: readonly number[], getValue: (voter: number) => number): number {
+function bruteForceQuorumValue(voters: readonly number[], getValue: (voter: number) => number): number {
   const majorities = listSubsets(voters).filter((subset) => isMajority(subset, voters));
   return Math.max(...majorities.map((subset) => Math.min(...subset.map(getValue))));
 }
 
 /** Computes the result of an election by trying every way in which the remaining voters may vote. */
-function bruteForceResult(
+function bruteForceVoteResult(
   voters: readonly number[],
   grantedIds: ReadonlySet<number>,
   rejectedIds: ReadonlySet<number>,
@@ -47,7 +47,7 @@ describe('quorum', () => {
       const valuesByVoter = new Map(voters.map((voter) => [voter, random.int(0, 6)]));
       const getValue = (voter: number): number => valuesByVoter.get(voter) ?? 0;
       expect(computeQuorumValue([voters], getValue), JSON.stringify([...valuesByVoter])).toBe(
-        bruteForceValue(voters, getValue),
+        bruteForceQuorumValue(voters, getValue),
       );
     }
   });
@@ -67,7 +67,7 @@ describe('quorum', () => {
         if (choice === 1) grantedIds.add(id);
         if (choice === 2) rejectedIds.add(id);
       }
-      expect(computeVoteResult([voters], votes)).toBe(bruteForceResult(voters, grantedIds, rejectedIds));
+      expect(computeVoteResult([voters], votes)).toBe(bruteForceVoteResult(voters, grantedIds, rejectedIds));
     }
   });
 });
