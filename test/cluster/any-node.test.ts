@@ -4,15 +4,15 @@
  */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
-import { type Wire, openWire } from '../server/wire.ts';
+import { type RawConnection, openRawConnection } from '../server/wire.ts';
 import { listFollowers, startCluster, until } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */
 class LineClient {
-  readonly #wire: Wire;
+  readonly #wire: RawConnection;
   #requestCount = 0;
 
-  constructor(wire: Wire) {
+  constructor(wire: RawConnection) {
     this.#wire = wire;
   }
 
@@ -47,7 +47,7 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   const stopController = new AbortController();
   const runWriter = async (_: unknown, i: number): Promise<void> => {
     const port = Number(at(followers, i % 2).client.split(':')[1]);
-    const client = new LineClient(await openWire(port));
+    const client = new LineClient(await openRawConnection(port));
     let lastRevision = 0;
     for (let count = 1; !stopController.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];

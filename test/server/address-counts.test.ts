@@ -8,7 +8,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 const LOCAL_ADDRESS = '10.0.0.1';
 
 describe('AddressCounts', () => {
-  test('admits connections up to the limit of each address, and another one after one closes', () => {
+  test('admits connections up to the limit for each address, and admits a new connection after an old one closes', () => {
     const counts = new AddressCounts(2);
     const admit = (remoteAddress: string): string | undefined =>
       counts.add({ remoteAddress, localAddress: LOCAL_ADDRESS });
@@ -45,8 +45,8 @@ function openConnection(
 }
 
 /*
- * The remote clients use other addresses of 127.0.0.0/8. Linux has all of them; elsewhere `ifconfig lo0 alias 127.0.0.2` adds
- * one.
+ * These tests simulate remote clients by connecting from other loopback addresses, such as 127.0.0.2. Linux provides all of
+ * 127.0.0.0/8. On other systems, add an address with `ifconfig lo0 alias 127.0.0.2`.
  */
 describe('a server with remote clients', () => {
   const service = new FakeService();

@@ -19,7 +19,8 @@ class Client {
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
-  // `encodingExpansionFactor` is how much a value can grow in a response: 1 for a binary encoding, and 6 for JSON's escapes.
+  // `encodedBytesPerByte` is the factor by which a value can grow when it is encoded: 1 for a binary encoding, and 6 for JSON,
+  // which may write one byte as a six-character escape.
   constructor(encodingExpansionFactor: number) {
     this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
@@ -31,7 +32,8 @@ class Client {
     this.service.deliver = (send) => void this.pendingReplies.push(send);
   }
 
-  write(key: 'large' | 'small', count: number): void {
+  /** Submits `count` transactions that each write a key and read `key`, so that their results are large or small. */
+  submitTxns(key: 'large' | 'small', count: number): void {
     const request = createWriteRequest(
       createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
     );
@@ -42,48 +44,51 @@ class Client {
       });
   }
 
-  deliver(): void {
+  deliverReplies(): void {
     while (this.pendingReplies.length > 0) this.pendingReplies.shift()?.();
   }
 
   readAll(): void {
     do {
-      this.deliver();
+      this.deliverReplies();
       this.unreadBytes = 0;
       this.admission.poll();
     } while (this.pendingReplies.length > 0 || this.unreadBytes > 0);
   }
 }
 
-test.each([1, 6])('256 small transactions are in flight at once (%i encoded bytes per byte)', (encodedBytesPerByte) => {
-  const client = new Client(encodedBytesPerByte);
-  client.write('small', 64);
-  client.readAll();
-  client.write('small', 256);
-  expect(client.pendingReplies).toHaveLength(256);
-});
+test.each([1, 6])(
+  '256 small transactions are in flight at once if encoding grows values by a factor of %i',
+  (encodedBytesPerByte) => {
+    const client = new Client(encodedBytesPerByte);
+    client.submitTxns('small', 64);
+    client.readAll();
+    client.submitTxns('small', 256);
+    expect(client.pendingReplies).toHaveLength(256);
+  },
+);
 
 test.each([
   [0, 256],
   [64, 60],
 ])('after %i small results, a client that keeps reading gets all %i large results', (smallCount, largeCount) => {
   const client = new Client(1);
-  client.write('small', smallCount);
+  client.submitTxns('small', smallCount);
   client.readAll();
-  client.write('large', largeCount);
+  client.submitTxns('large', largeCount);
   client.readAll();
   expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
   expect(client.admission.budget.usedBytes).toBe(0);
 });
 
 test.each([1, 6])(
-  'large results after small ones stay within the budget (%i encoded bytes per byte)',
+  'large results that follow small results stay within the memory budget if encoding grows values by a factor of %i',
   (encodedBytesPerByte) => {
     const client = new Client(encodedBytesPerByte);
-    client.write('small', 64);
+    client.submitTxns('small', 64);
     client.readAll();
-    client.write('large', 256);
-    client.deliver();
+    client.submitTxns('large', 256);
+    client.deliverReplies();
     expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
     const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
     expect(retainedBytes).toBeGreaterThan(0);

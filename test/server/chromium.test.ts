@@ -1,4 +1,4 @@
-/** Tests a browser against the client port. Browsers speak HTTP/2 only over TLS. */
+/** Tests the client port with a real browser. The server uses TLS, because browsers speak HTTP/2 only over TLS. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Chromium, NEEDS_CHROMIUM } from '../support/chromium.ts';

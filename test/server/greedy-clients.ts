@@ -19,7 +19,10 @@ import { sendAndReadLines } from './wire.ts';
 
 const VALUE_BYTES = 1_000_000;
 
-/** The data that the store must hold: 20 MB under `big/`, a value that takes 6 MB in JSON, and the leader of an election. */
+/**
+ * The data that the store must hold for these clients: a value of zero bytes that grows to 6 MB when escaped as JSON, 20 MB under
+ * `big/`, and the key of an election's leader.
+ */
 export const LARGE_KEY_VALUES: readonly (readonly [key: string, value: string])[] = [
   ['a-zeros', '\0'.repeat(VALUE_BYTES)],
   ...Array.from({ length: 20 }, (_, i) => [`big/${i + 10}`, 'v'.repeat(VALUE_BYTES)] as const),
@@ -89,7 +92,7 @@ function buildGrpc(path: string, request: unknown, count: number, windowBytes = 
 }
 
 /**
- * Builds four streams that each create 23,000 watches on the key that the well-behaved client writes. The flow-control windows of
+ * Builds four streams that each create 23,000 watches on the key `polite`, which the well-behaved client writes. The flow-control windows of
  * the streams are large enough for all responses.
  */
 function buildManyWatches(): Buffer {
@@ -119,13 +122,13 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['HTTP/2 reads', buildHttp2('/v3/kv/range', Buffer.from(JSON.stringify(GET_FOUR_KEYS)), 300)],
   ['HTTP/2 metrics', buildHttp2('/metrics', undefined, 1000)],
   ['gRPC reads', buildGrpc('/etcdserverpb.KV/Range', GET_FOUR_KEYS, 300)],
-  ['gRPC reads without their last bytes', buildGrpc('/etcdserverpb.KV/Range', GET_ONE_KEY, 60, VALUE_BYTES)],
+  ['the last bytes of gRPC reads', buildGrpc('/etcdserverpb.KV/Range', GET_ONE_KEY, 60, VALUE_BYTES)],
   ['gRPC lists', buildGrpc('/etcdserverpb.KV/Range', GET_ALL_KEYS, 2)],
   ['gRPC transactions', buildGrpc('/etcdserverpb.KV/Txn', PUT_AND_GET, 300)],
   ['gRPC watches', buildGrpc('/etcdserverpb.Watch/Watch', WATCH_ALL_KEYS, 100)],
   ['thousands of gRPC watches', buildManyWatches()],
-  ['gRPC leaders', buildGrpc('/v3electionpb.Election/Leader', { name: b64('election') }, 300)],
-  ['gRPC observers', buildGrpc('/v3electionpb.Election/Observe', { name: b64('election') }, 300)],
+  ['gRPC Election.Leader responses', buildGrpc('/v3electionpb.Election/Leader', { name: b64('election') }, 300)],
+  ['gRPC Election.Observe streams', buildGrpc('/v3electionpb.Election/Observe', { name: b64('election') }, 300)],
   ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
   ['native reads', buildNativeCall((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
   [
@@ -143,8 +146,8 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
 ];
 
 /**
- * Connects and sends `bytes`. An HTTP/2 client reads its socket, because its flow-control windows already hold the responses
- * back. The other clients read nothing.
+ * Connects and sends `bytes`, without consuming the responses. An HTTP/2 client blocks the responses through its flow-control
+ * windows, so it still reads its socket. The other clients do not read their sockets.
  */
 export function startGreedyClient(port: number, bytes: Buffer): Socket {
   const socket = connect(port, '127.0.0.1').on('error', () => undefined);

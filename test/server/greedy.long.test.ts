@@ -1,4 +1,4 @@
-/** Runs random greedy clients of every protocol against a real cluster. Set `OXIDE_KV_SEED` to repeat their sequence. */
+/** Runs random greedy clients of every protocol against a real cluster. Set `OXIDE_KV_SEED` to replay the same sequence of clients. */
 import type { Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
@@ -13,8 +13,8 @@ import { sendAndReadLines } from './wire.ts';
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;
 /**
- * The memory allowed beyond the budget. The resident memory also includes garbage, and the results that each of the three
- * replicas caches for sessions.
+ * How far the resident memory may grow beyond the server's memory budget. The excess consists of uncollected garbage, and of the
+ * results that each of the three replicas caches to deduplicate retried writes.
  */
 const OVERHEAD_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());

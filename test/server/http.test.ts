@@ -7,7 +7,7 @@ import { detectProtocol } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
-import { openWire, sendAndReadAll } from './wire.ts';
+import { openRawConnection, sendAndReadAll } from './wire.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -74,12 +74,12 @@ describe('health probes', () => {
   });
 
   test('the response to HEAD has no body, and a request may arrive byte by byte', async () => {
-    const wire = await openWire(server.port);
+    const connection = await openRawConnection(server.port);
     for (const byte of 'HEAD /livez HTTP/1.1\r\nConnection: close\r\n\r\n') {
-      wire.socket.write(byte);
+      connection.socket.write(byte);
       await new Promise((resolve) => void setImmediate(resolve));
     }
-    expect(await wire.closed).toMatch(/^HTTP\/1\.1 200 OK\r\n(?:[\w-]+: [^\r\n]+\r\n)+\r\n$/);
+    expect(await connection.closed).toMatch(/^HTTP\/1\.1 200 OK\r\n(?:[\w-]+: [^\r\n]+\r\n)+\r\n$/);
   });
 
   test('/version and /health have the same format as in etcd', async () => {
@@ -109,9 +109,9 @@ describe('health probes', () => {
     '%s, a property of every JavaScript object, is not found',
     async (name) => {
       const session = connectHttp2(`http://127.0.0.1:${server.port}`);
-      const [head] = await once(session.request({ ':path': name }), 'response');
+      const [responseHeaders] = await once(session.request({ ':path': name }), 'response');
       session.destroy();
-      expect(head).toMatchObject({ ':status': 404 });
+      expect(responseHeaders).toMatchObject({ ':status': 404 });
       expect(await sendAndReadAll(server.port, `GET ${name} HTTP/1.0\r\n\r\n`)).not.toContain('200');
     },
   );
@@ -137,32 +137,33 @@ describe('pipelined requests', () => {
         send();
       });
     };
-    const wire = await openWire(server.port);
-    wire.socket.write(formatPost('kv/put', { key: 'YQ==' }) + formatPost('kv/range', { key: 'YQ==' }));
-    wire.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(formatPost('kv/put', { key: 'YQ==' }) + formatPost('kv/range', { key: 'YQ==' }));
+    connection.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
     // The fake service does not support ranges.
-    expect((await wire.closed).match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(['200', '400', '404']);
+    expect((await connection.closed).match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(['200', '400', '404']);
     expect(events).toEqual(['write', 'reply', 'query', 'reply']);
   });
 
-  test('never start if they are queued behind a watch, and end with that watch', async () => {
-    const wire = await openWire(server.port);
+  test('that are queued behind a watch never start, and are dropped when the client disconnects', async () => {
+    const connection = await openRawConnection(server.port);
     const watch = formatPost('watch', { create_request: { key: 'YQ==' } });
-    wire.socket.write(watch + watch);
+    connection.socket.write(watch + watch);
     // Seven lines mean that the response to the first watch has begun.
-    await wire.waitForLines(7);
+    await connection.waitForLines(7);
     expect(service.openWatchCount).toBe(1);
-    wire.socket.destroy();
+    connection.socket.destroy();
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
     expect(service.openWatchCount).toBe(0);
   });
 
-  test('close the connection if so many are queued that the server could not notice a disconnect', async () => {
-    const wire = await openWire(server.port);
-    wire.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
-    wire.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
-    await wire.waitForLines(7);
-    wire.socket.destroy();
+  test('cannot keep a watch open after a disconnect, even if so many are queued that the server stops reading', async () => {
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
+    connection.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
+    // Seven lines mean that the response to the watch has begun.
+    await connection.waitForLines(7);
+    connection.socket.destroy();
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
     expect(service.openWatchCount).toBe(0);
   });
@@ -178,10 +179,10 @@ describe('pipelined requests', () => {
       limits,
     });
     service.deliver = (send) => void setImmediate(send);
-    const wire = await openWire(limitedServer.port);
-    wire.socket.write(formatPost('kv/put', { key: 'YQ==' }).repeat(10));
-    wire.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
-    const response = await wire.closed;
+    const connection = await openRawConnection(limitedServer.port);
+    connection.socket.write(formatPost('kv/put', { key: 'YQ==' }).repeat(10));
+    connection.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
+    const response = await connection.closed;
     expect(response.match(/too many requests/g)?.length).toBeGreaterThan(4);
     expect(service.requests).toHaveLength(5);
     await limitedServer.close();
@@ -192,8 +193,8 @@ describe('timeouts', () => {
   test.each([
     ['a header section', 'GET /readyz HTTP/1.1\r\n'],
     ['a body', 'POST /v3/kv/range HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"key"'],
-    ['a protocol prefix', 'POS'],
-  ])('%s that is never completed times out after partialRequestMs', async (_, text) => {
+    ['a prefix that is too short to identify the protocol', 'POS'],
+  ])('%s times out after partialRequestMs if the rest never arrives', async (_, text) => {
     const startMs = performance.now();
     await sendAndReadAll(server.port, text);
     expect(performance.now() - startMs).toBeGreaterThan(150);
@@ -201,29 +202,31 @@ describe('timeouts', () => {
   });
 
   test('a body may take longer than partialRequestMs as long as it keeps arriving', async () => {
-    const wire = await openWire(server.port);
+    const connection = await openRawConnection(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
-    wire.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);
+    connection.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);
     for (const startMs = performance.now(); performance.now() - startMs < 500;) {
-      wire.socket.write(`10\r\n${' '.repeat(16)}\r\n`);
+      connection.socket.write(`10\r\n${' '.repeat(16)}\r\n`);
       await new Promise((resolve) => void setImmediate(resolve));
     }
-    wire.socket.write('1\r\n}\r\n0\r\n\r\n');
-    expect(await wire.closed).toMatch(/^HTTP\/1\.1 200 OK/);
+    connection.socket.write('1\r\n}\r\n0\r\n\r\n');
+    expect(await connection.closed).toMatch(/^HTTP\/1\.1 200 OK/);
   });
 
   test('an idle connection closes after idleMs, even between requests', async () => {
-    const wire = await openWire(server.port);
-    wire.socket.write('GET /livez HTTP/1.1\r\n\r\n');
-    await wire.waitForLines(6);
+    const connection = await openRawConnection(server.port);
+    connection.socket.write('GET /livez HTTP/1.1\r\n\r\n');
+    // The response has six lines.
+    await connection.waitForLines(6);
     const startMs = performance.now();
-    expect(await wire.closed).toMatch(/ok\n$/);
+    expect(await connection.closed).toMatch(/ok\n$/);
     expect(performance.now() - startMs).toBeGreaterThan(300);
   });
 
   test('a watch may be silent for longer than idleMs', async () => {
-    const watch = await openWire(server.port);
+    const watch = await openRawConnection(server.port);
     watch.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
+    // Seven lines mean that the response to the watch has begun.
     await watch.waitForLines(7);
     const idleSocket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void idleSocket.once('close', resolve).resume());

@@ -22,6 +22,7 @@ async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
   const allLimits = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
+  // The client port and the health probe port each listen on a free local port.
   const probes = { host: '127.0.0.1', port: 0 };
   server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });
 }
@@ -35,7 +36,7 @@ function measureLiveBytes(): number {
   setFlagsFromString('--expose-gc');
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
   const collectGarbage = runInNewContext('gc') as () => void;
-  // The second collection waits until the buffers that the first one found dead are freed.
+  // V8 frees dead buffers in the background. The second collection waits for that to finish.
   collectGarbage();
   collectGarbage();
   const { heapUsed, external } = process.memoryUsage();
@@ -51,7 +52,7 @@ async function waitUntilIdle(): Promise<void> {
   }
 }
 
-// The fake store of these tests has no status and makes no snapshots.
+// Skip the clients that request metrics or snapshots, because the fake store has only a fixed status and makes no snapshots.
 const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name));
 
 test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {
@@ -70,7 +71,7 @@ test.each(CLIENTS)('clients that leave %s unread stay within the budget', async 
 
 test('clients that do not read are evicted when a well-behaved client needs their memory', async () => {
   await openServer();
-  const [, bytes] = CLIENTS.find(([name]) => name === 'gRPC leaders') ?? expect.fail();
+  const [, bytes] = CLIENTS.find(([name]) => name === 'gRPC Election.Leader responses') ?? expect.fail();
   for (let i = 0; i < 12; i++) sockets.push(startGreedyClient(server.port, bytes));
   await expect.poll(() => service.requests.length).toBeGreaterThan(0);
   await waitUntilIdle();

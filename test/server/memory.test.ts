@@ -1,4 +1,7 @@
-/** Work that waits for the server's memory is done once and in order. memory.long.test.ts measures the memory itself. */
+/**
+ * Tests that requests and watches that wait for memory are processed exactly once and in order. memory.long.test.ts measures how
+ * much memory the server uses.
+ */
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
@@ -6,7 +9,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { LARGE_KEY_VALUES } from './greedy-clients.ts';
-import { openWire } from './wire.ts';
+import { openRawConnection } from './wire.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -21,6 +24,7 @@ async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
   const allLimits = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
+  // The client port and the health probe port each listen on a free local port.
   const probes = { host: '127.0.0.1', port: 0 };
   server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });
 }
@@ -36,30 +40,30 @@ async function fetchReadiness(): Promise<string> {
 
 test('JSON watches that waited for memory get each change once', async () => {
   await openServer({ evictionMs: Infinity });
-  const wires = await Promise.all(Array.from({ length: 8 }, () => openWire(server.port)));
-  sockets.push(...wires.map(({ socket }) => socket));
+  const connections = await Promise.all(Array.from({ length: 8 }, () => openRawConnection(server.port)));
+  sockets.push(...connections.map(({ socket }) => socket));
   for (const socket of sockets) socket.write('{"Watch":{"prefix":"w"}}\n');
-  await Promise.all(wires.map((wire) => wire.waitForLines(1)));
+  await Promise.all(connections.map((connection) => connection.waitForLines(1)));
   for (const key of ['w1', 'w2', 'w3']) service.apply(createPut(key, 'v'.repeat(MIB)));
-  for (const lines of await Promise.all(wires.map((wire) => wire.waitForLines(4))))
+  for (const lines of await Promise.all(connections.map((connection) => connection.waitForLines(4))))
     expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
 });
 
 test('JSON requests that waited for memory take effect in the order in which they were sent', async () => {
   await openServer();
-  const wire = await openWire(server.port);
-  sockets.push(wire.socket);
+  const connection = await openRawConnection(server.port);
+  sockets.push(connection.socket);
   const reads = '{"Get":{"key":"big/10"}}\n{"Get":{"key":"k"}}\n'.repeat(10);
-  wire.socket.write(['1', '2'].map((value) => `{"Set":{"key":"k","value":"${value}"}}\n${reads}`).join(''));
+  connection.socket.write(['1', '2'].map((value) => `{"Set":{"key":"k","value":"${value}"}}\n${reads}`).join(''));
   // Each response becomes one character: "-" for a write, "v" for the large value, and "1" or "2" for the value of k.
-  const values = (await wire.waitForLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
+  const values = (await connection.waitForLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
   expect(values.join('')).toBe(`-${'v1'.repeat(10)}-${'v2'.repeat(10)}`);
 });
 
 test('a node at its connection limit is not ready', async () => {
   await openServer({ connectionsMax: 2 });
-  for (let i = 0; i < 2; i++) sockets.push((await openWire(server.port)).socket);
-  await expect.poll(fetchReadiness).toBe('It is at its limit of 2 connections\n');
+  for (let i = 0; i < 2; i++) sockets.push((await openRawConnection(server.port)).socket);
+  await expect.poll(fetchReadiness).toBe('The node is at its limit of 2 connections\n');
   sockets.pop()?.destroy();
   await expect.poll(fetchReadiness).toBe('ok\n');
 });

@@ -5,7 +5,7 @@ import type { NodeMetrics } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
-import { sendAndReadLines, openWire } from './wire.ts';
+import { sendAndReadLines, openRawConnection } from './wire.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -106,32 +106,32 @@ const DASHBOARD_METRICS = [
   ]),
 ];
 
-test('all metrics that the dashboard and alerts of etcd use exist from the start', async () => {
+test('all metrics that the dashboard and alerts of etcd use are exported before the first request', async () => {
   const samples = await fetchSamples();
   expect(DASHBOARD_METRICS.filter((key) => !samples.has(key))).toEqual([]);
   for (const path of METHODS.keys()) {
-    const [, name, method] = path.split('/');
+    const [, serviceName, method] = path.split('/');
     const isForMethod = (key: string): boolean =>
-      key.includes(`grpc_service="${name}"`) && key.includes(`grpc_method="${method}"`);
-    const calls = [...samples].filter(([key]) => isForMethod(key));
-    expect(calls.filter(([key]) => key.startsWith('grpc_server_started_total'))).toHaveLength(1);
+      key.includes(`grpc_service="${serviceName}"`) && key.includes(`grpc_method="${method}"`);
+    const methodSamples = [...samples].filter(([key]) => isForMethod(key));
+    expect(methodSamples.filter(([key]) => key.startsWith('grpc_server_started_total'))).toHaveLength(1);
     for (const code of ['OK', 'Canceled', 'Unknown', 'ResourceExhausted', 'Unavailable', 'DeadlineExceeded'])
-      expect(calls.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
-    expect(calls.every(([, count]) => count === 0)).toBe(true);
+      expect(methodSamples.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
+    expect(methodSamples.every(([, count]) => count === 0)).toBe(true);
   }
-  // The counters of all seven kinds of request also exist from the start.
-  const kinds = [...samples.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
-  expect(kinds).toHaveLength(7);
+  // The counters for all seven kinds of request are also exported before the first request.
+  const requestCounterNames = [...samples.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
+  expect(requestCounterNames).toHaveLength(7);
 });
 
 /** Counts the open watches as etcd's dashboard does. */
 async function countOpenWatches(): Promise<number> {
-  const calls = [...(await fetchSamples())].filter(([key]) => key.includes('etcdserverpb.Watch'));
-  return calls.reduce((sum, [key, count]) => sum + (key.includes('started') ? count : -count), 0);
+  const watchSamples = [...(await fetchSamples())].filter(([key]) => key.includes('etcdserverpb.Watch'));
+  return watchSamples.reduce((sum, [key, count]) => sum + (key.includes('started') ? count : -count), 0);
 }
 
-test('open watches are counted as started minus handled calls', async () => {
-  const watch = await openWire(server.port);
+test('the number of open watches equals the started Watch calls minus the handled ones', async () => {
+  const watch = await openRawConnection(server.port);
   watch.socket.write('POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}');
   // Seven lines mean that the response to the watch has begun.
   await watch.waitForLines(7);
@@ -140,7 +140,7 @@ test('open watches are counted as started minus handled calls', async () => {
   await expect.poll(countOpenWatches).toBe(0);
 });
 
-test('requests are counted by kind and outcome in every protocol, and calls by method and code', async () => {
+test('requests of all protocols are counted by kind and outcome, and etcd API calls also by method and status code', async () => {
   await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n{"Set":{"key":"a","value":"1"}}\n', 2);
   service.intercept = (request) =>
     request.kind === 'write' ? { kind: 'error', code: 'overloaded', message: 'Busy' } : undefined;

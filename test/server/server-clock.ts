@@ -1,4 +1,4 @@
-/** Lets tests wait on the clock of a server, which runs slower than real time on a busy machine. */
+/** Lets tests wait on a server's own clock, which falls behind real time when the machine is busy. */
 import { vi } from 'vitest';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 

@@ -22,7 +22,7 @@ import { LONG } from '../support/long.ts';
 import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
-import { openWire, sendAndReadAll } from './wire.ts';
+import { openRawConnection, sendAndReadAll } from './wire.ts';
 
 const servers: NodeServer[] = [];
 
@@ -93,7 +93,7 @@ describe('over TLS', () => {
     );
   });
 
-  test('clients of etcd get member URLs with https', () => {
+  test('etcd clients get member URLs that begin with https', () => {
     const socket = { localAddress: '::ffff:10.0.0.1', encrypted: true };
     expect(new Context(new FakeService(), true, socket).buildUrl('0.0.0.0:9001')).toBe('https://10.0.0.1:9001');
   });
@@ -228,11 +228,11 @@ async function measureTimeUntilClose(port: number, text: string): Promise<number
 }
 
 describe('the limits of the server apply over TLS', () => {
-  test('a client that sends nothing is closed after idleMs', async () => {
+  test('the connection of a client that sends nothing is closed after idleMs', async () => {
     expect(await measureTimeUntilClose(await startServer(NODE_CERT), '')).toBeGreaterThan(1900);
   });
 
-  test('a client that reads nothing is closed after writeStallMs, in every protocol', async () => {
+  test('the connection of a client that reads nothing is closed after writeStallMs, for JSON lines and HTTP/1.1', async () => {
     const service = new FakeService();
     service.data.set('k', new Uint8Array(1_500_000));
     const port = await startServer(NODE_CERT, service);
@@ -247,7 +247,7 @@ describe('the limits of the server apply over TLS', () => {
 
 test('a server can close during handshakes and with established TLS connections', async () => {
   const port = await startServer(NODE_CERT);
-  const handshakingClient = await openWire(port);
+  const handshakingClient = await openRawConnection(port);
   // The client sends only the first bytes of a TLS ClientHello.
   handshakingClient.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
   const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
@@ -257,14 +257,22 @@ test('a server can close during handshakes and with established TLS connections'
 });
 
 test.each([
-  ['a key of another certificate', { cert: NODE_CERT.cert, key: EXPIRED_CERT.key }, 'belongs to another certificate'],
-  ['a key of another kind', { cert: NODE_CERT.cert, key: BROWSER_CERT.key }, 'belongs to another certificate'],
   [
-    'a chain that begins with its authority',
+    'a private key that belongs to another certificate',
+    { cert: NODE_CERT.cert, key: EXPIRED_CERT.key },
+    'belongs to another certificate',
+  ],
+  [
+    'a private key of a different algorithm than the certificate',
+    { cert: NODE_CERT.cert, key: BROWSER_CERT.key },
+    'belongs to another certificate',
+  ],
+  [
+    'a certificate chain that begins with the CA certificate',
     { cert: CA_CERT + NODE_CERT.cert, key: NODE_CERT.key },
     'its certificate is number 2 in the file, and must come first',
   ],
-  ['a certificate without its key', { cert: NODE_CERT.cert }, 'belong together'],
+  ['a certificate without its key', { cert: NODE_CERT.cert }, 'must be given together'],
   [
     'a certificate file that contains no certificate',
     { cert: 'no', key: NODE_CERT.key },
@@ -305,14 +313,14 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     );
     // Corrupt up to three bytes. The first two stay intact, because the server detects TLS by them.
     for (let n = random.int(0, 3); n > 0; n--) bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
-    const wire = await openWire(port);
-    wire.socket.write(bytes);
+    const connection = await openRawConnection(port);
+    connection.socket.write(bytes);
     // The client resets the connection at once (0) or when the server responds (1), half-closes it (2), or waits to be
     // disconnected (3).
     const disconnectMode = random.int(0, 3);
-    if (disconnectMode === 0) wire.socket.resetAndDestroy();
-    else if (disconnectMode === 1) wire.socket.once('data', () => wire.socket.resetAndDestroy());
-    else if (disconnectMode === 2) wire.socket.end();
+    if (disconnectMode === 0) connection.socket.resetAndDestroy();
+    else if (disconnectMode === 1) connection.socket.once('data', () => connection.socket.resetAndDestroy());
+    else if (disconnectMode === 2) connection.socket.end();
   }
   for (let i = 0; i < 50; i++) {
     const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT, ...NODE_CERT });

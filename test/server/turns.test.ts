@@ -22,7 +22,7 @@ import { makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
-import { sendAndReadLines, openWire, sendAndReadAll } from './wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from './wire.ts';
 
 const HOST = '127.0.0.1';
 const REQUEST_COUNT = 1500;
@@ -56,7 +56,7 @@ function buildHttp2(frames: readonly Buffer[], windowBytes = 65_535): Buffer {
   return Buffer.concat([PREFACE, buildSettings([4, windowBytes]), ...frames]);
 }
 
-function buildGets(path: string, count: number): Buffer[] {
+function buildHttp2GetRequests(path: string, count: number): Buffer[] {
   const fields = [
     { name: ':method', value: 'GET' },
     { name: ':scheme', value: 'http' },
@@ -65,14 +65,17 @@ function buildGets(path: string, count: number): Buffer[] {
   return Array.from({ length: count }, (_, i) => buildHeaders(2 * i + 1, Flag.endStream, fields));
 }
 
-function buildCall(fields: Uint8Array, body: Buffer): Buffer {
+function buildGrpcCall(fields: Uint8Array, body: Buffer): Buffer {
   const frames = [buildFrame(FrameType.headers, Flag.endHeaders, 1, fields)];
   for (let start = 0; start < body.length; start += 4096)
     frames.push(buildFrame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
   return buildHttp2(frames, 2 ** 30);
 }
 
-/** Makes every request cost a millisecond on a fake clock. Returns the number of requests in each turn of the event loop. */
+/**
+ * Makes every request take one millisecond on a fake clock. Returns an array that, as requests arrive, records how many were
+ * handled in each turn of the event loop.
+ */
 function countRequestsPerTurn(service: FakeService): readonly number[] {
   const counts: number[] = [];
   let nowMs = 0;
@@ -114,15 +117,15 @@ describe.each(['plain text', 'TLS'])(
       ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
       ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
       ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
-      ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
+      ['HTTP/2 streams', buildHttp2(buildHttp2GetRequests('/livez', REQUEST_COUNT)), 'clients'],
       [
-        'one message of a native client stream',
-        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
+        'requests batched into one message of the native client protocol',
+        buildGrpcCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
         'clients',
       ],
-      ['messages of one gateway stream', WATCH_STREAM, 'clients'],
+      ['messages of one streaming call to the JSON gateway', WATCH_STREAM, 'clients'],
       [
-        'a gateway stream behind other requests',
+        'a streaming call to the JSON gateway that is pipelined behind other requests',
         `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
         'clients',
       ],
@@ -139,7 +142,7 @@ describe.each(['plain text', 'TLS'])(
   },
 );
 
-test('all connections share the time limit of one turn, and the microtasks that a task queues count towards it', async () => {
+test('all connections share one time limit per event loop turn, which includes the microtasks that their tasks queue', async () => {
   let nowMs = 0;
   const scheduler = new TurnScheduler(() => nowMs);
   const order: number[] = [];
@@ -158,9 +161,9 @@ test('all connections share the time limit of one turn, and the microtasks that 
 
 test('idle connections cannot keep a health probe from connecting', async () => {
   const port = (await startServer({})).probePort ?? 0;
-  const oldestConnection = await openWire(port);
+  const oldestConnection = await openRawConnection(port);
   // These connections exceed the limit of the probe port, which then closes its oldest connection.
-  for (let i = 0; i < 70; i++) await openWire(port);
+  for (let i = 0; i < 70; i++) await openRawConnection(port);
   await oldestConnection.closed;
   expect(await (await fetch(`http://${HOST}:${port}/livez`)).text()).toBe('ok\n');
 });
@@ -168,7 +171,7 @@ test('idle connections cannot keep a health probe from connecting', async () => 
 test('error messages do not echo long input', async () => {
   const { port } = await startServer({});
   const longText = 'x'.repeat(8000);
-  const getReceived = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)));
+  const getReceived = send(connect(port, HOST), buildGrpcCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)));
   const findMessage = (): string | undefined =>
     decodeHeaderFields(parseFrames(getReceived())).find(({ name }) => name === 'grpc-message')?.value;
   await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
@@ -214,11 +217,11 @@ test('open streams take memory from the budget until they close, and leave enoug
 test.each([
   ['JSON lines', '"Status"\n'.repeat(REQUEST_COUNT)],
   ['HTTP/1.1', LIVEZ_REQUESTS],
-  ['HTTP/2 with a window of 0', buildHttp2(buildGets('/', REQUEST_COUNT), 0)],
+  ['HTTP/2 with a window of 0', buildHttp2(buildHttp2GetRequests('/', REQUEST_COUNT), 0)],
   ['HTTP/2 without a request', buildHttp2(Array.from({ length: REQUEST_COUNT }, () => buildSettings()))],
   ['HTTP/2 that stops after its preface', PREFACE],
   ['a client that sends nothing', ''],
-])('%s at a TLS port gets one short reply and is closed, even if the client stays connected', async (_, input) => {
+])('a TLS port answers plain text with at most one short reply and closes the connection: %s', async (_, input) => {
   const service = new FakeService();
   const server = await startServer({
     service,
@@ -233,12 +236,12 @@ test.each([
   expect(service.requests).toEqual([]);
 });
 
-describe('a request does not time out while its remaining bytes wait for their turn', () => {
+describe('a request does not time out while the server has received its remaining bytes but is too busy to parse them', () => {
   const padding = ' '.repeat(6000);
   const postPrefix = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
   const body = '{"key":"aw=="}';
   const request = { kind: 'request', id: 0, request: createGetRequest(padding) } as const;
-  const call = buildCall(encodeCallHeaders(undefined), Buffer.concat([...encodeClientItems([request])]));
+  const call = buildGrpcCall(encodeCallHeaders(undefined), Buffer.concat([...encodeClientItems([request])]));
 
   test.each<[string, string | Buffer]>([
     ['a JSON line', `${padding}"Status"\n`],

@@ -1,11 +1,11 @@
-/** In every protocol, each incomplete request has a deadline, and all of them together have a memory limit. */
+/** Tests that, in every protocol, each partial request has a deadline, and that all partial requests share one memory limit. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { type Wire, sendAndReadLines, openWire } from './wire.ts';
+import { type RawConnection, sendAndReadLines, openRawConnection } from './wire.ts';
 
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
@@ -52,8 +52,8 @@ const GRPC_HEADERS = { 'content-type': 'application/grpc' };
 const CHUNKED_HTTP1 = 'HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n';
 
 /**
- * A description, the start of a request, filler that may follow any number of times, and the expected response. If no response is
- * given, the server is expected to close the connection.
+ * A test case consists of a description, the start of a request, filler bytes that extend the request without completing it, and
+ * the expected response. If the response is undefined, the server is expected to close the connection.
  */
 type PartialRequest = readonly [name: string, prefix: string, filler: string, response: RegExp | undefined];
 
@@ -93,34 +93,34 @@ const PARTIAL_REQUESTS: readonly PartialRequest[] = [
   ],
 ];
 
-async function expectTimeout(wire: Wire, response: RegExp | undefined): Promise<void> {
-  if (response === undefined) await wire.closed;
-  else await expect.poll(wire.text).toMatch(response);
+async function expectTimeout(connection: RawConnection, response: RegExp | undefined): Promise<void> {
+  if (response === undefined) await connection.closed;
+  else await expect.poll(connection.text).toMatch(response);
 }
 
 describe('the read deadline', () => {
   beforeEach(() => openServer({ partialRequestMs: 200, lingerMs: 100 }));
 
   test.each(PARTIAL_REQUESTS)('%s that is not completed times out', async (_, prefix, _filler, response) => {
-    const wire = await openWire(server.port);
+    const connection = await openRawConnection(server.port);
     const startMs = performance.now();
-    wire.socket.write(prefix, 'latin1');
-    await expectTimeout(wire, response);
+    connection.socket.write(prefix, 'latin1');
+    await expectTimeout(connection, response);
     expect(performance.now() - startMs).toBeGreaterThan(150);
     expect(service.requests).toEqual([]);
-    wire.socket.destroy();
+    connection.socket.destroy();
   });
 
   test.each(PARTIAL_REQUESTS.filter(([, , filler]) => filler !== ''))(
-    '%s that only trickles in also times out',
+    '%s also times out if the client keeps sending a few bytes at a time',
     async (_, prefix, filler, response) => {
-      const wire = await openWire(server.port);
-      wire.socket.write(prefix, 'latin1');
-      const trickleTimer = setInterval(() => wire.socket.write(filler, 'latin1'), 50);
-      await expectTimeout(wire, response);
+      const connection = await openRawConnection(server.port);
+      connection.socket.write(prefix, 'latin1');
+      const trickleTimer = setInterval(() => connection.socket.write(filler, 'latin1'), 50);
+      await expectTimeout(connection, response);
       clearInterval(trickleTimer);
       expect(service.requests).toEqual([]);
-      wire.socket.destroy();
+      connection.socket.destroy();
     },
   );
 
@@ -143,7 +143,7 @@ describe('the memory budget of all clients', () => {
   beforeEach(() => openServer({ clientsBytesMax: 420_000, lingerMs: 100 }));
 
   /** Opens clients that have sent a part of their requests, cycling through the protocols. */
-  async function sendPartialRequests(count: number): Promise<readonly Wire[]> {
+  async function sendPartialRequests(count: number): Promise<readonly RawConnection[]> {
     const prefixes = [
       `{"Set":{"key":"k","value":"${PADDING}`,
       `POST /v3/kv/put HTTP/1.1\r\nContent-Length: 16021\r\n\r\n{"key":"YQ==","x":"${PADDING}`,
@@ -151,9 +151,9 @@ describe('the memory budget of all clients', () => {
     ];
     return Promise.all(
       Array.from({ length: count }, async (_, i) => {
-        const wire = await openWire(server.port);
-        wire.socket.write(prefixes[i % prefixes.length] ?? '', 'latin1');
-        return wire;
+        const connection = await openRawConnection(server.port);
+        connection.socket.write(prefixes[i % prefixes.length] ?? '', 'latin1');
+        return connection;
       }),
     );
   }
@@ -163,10 +163,10 @@ describe('the memory budget of all clients', () => {
     return (await fetch(url, { method: 'POST', body: JSON.stringify(put) })).status;
   };
 
-  test('rejects new requests in every protocol when it is full, and lets partial requests finish', async () => {
+  test('when it is exhausted, new requests are rejected in every protocol, but partial requests can finish', async () => {
     const client = new GrpcClient(server.port);
     const openStream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
-    const wires = await sendPartialRequests(18);
+    const connections = await sendPartialRequests(18);
     await expect.poll(putOverHttp).toBe(503);
     // The gRPC status code 8 is RESOURCE_EXHAUSTED.
     expect(await client.call('/etcdserverpb.KV/Put', put)).toMatchObject({
@@ -182,19 +182,19 @@ describe('the memory budget of all clients', () => {
     openStream.send({ ID: 1 });
     await expect.poll(() => openStream.responses).toHaveLength(1);
     // Completing the partial requests frees their memory.
-    for (const [i, wire] of wires.entries())
-      wire.socket.write(['"}}\n', '"}', buildFrame(0, 1, '"}')][i % 3] ?? '', 'latin1');
+    for (const [i, connection] of connections.entries())
+      connection.socket.write(['"}}\n', '"}', buildFrame(0, 1, '"}')][i % 3] ?? '', 'latin1');
     // The writes are the 18 completed requests and the lease renewal.
     await expect.poll(() => service.requests.filter(({ kind }) => kind === 'write').length).toBe(19);
     await expect.poll(putOverHttp).toBe(200);
-    for (const wire of wires) wire.socket.destroy();
+    for (const connection of connections) connection.socket.destroy();
     client.close();
   });
 
-  test('is freed when its clients disconnect', async () => {
-    const wires = await sendPartialRequests(18);
+  test('is freed when the clients disconnect', async () => {
+    const connections = await sendPartialRequests(18);
     await expect.poll(putOverHttp).toBe(503);
-    for (const wire of wires) wire.socket.destroy();
+    for (const connection of connections) connection.socket.destroy();
     await expect.poll(putOverHttp).toBe(200);
   });
 
@@ -206,9 +206,9 @@ describe('the memory budget of all clients', () => {
       buildHeaders('/etcdserverpb.KV/Put', GRPC_HEADERS) + buildFrame(0, 0, `\0\0\0\u0040\0${PADDING}`),
     ],
     ['part of a JSON line', `{"Set":{"key":"${PADDING}`],
-  ])('retains nothing for clients that disconnect after %s', async (_, prefix) => {
+  ])('is freed when clients disconnect after sending %s', async (_, prefix) => {
     const hangUp = async (): Promise<void> => {
-      const { socket, closed } = await openWire(server.port);
+      const { socket, closed } = await openRawConnection(server.port);
       socket.end(prefix, 'latin1');
       setTimeout(() => socket.destroy(), 20);
       await closed;

@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 
-export interface Wire {
+export interface RawConnection {
   readonly socket: Socket;
   /** Returns everything received so far. */
   readonly text: () => string;
@@ -16,7 +16,10 @@ export interface Wire {
 }
 
 /** Opens a connection to a server on this machine. */
-export async function openWire(port: number, options: { readonly allowHalfOpen?: boolean } = {}): Promise<Wire> {
+export async function openRawConnection(
+  port: number,
+  options: { readonly allowHalfOpen?: boolean } = {},
+): Promise<RawConnection> {
   const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: options.allowHalfOpen ?? false });
   const chunks: string[] = [];
   let lineCount = 0;
@@ -63,16 +66,16 @@ export async function sendAndReadLines(
   input: string | Uint8Array,
   count = 1,
 ): Promise<readonly string[]> {
-  const wire = await openWire(port);
-  wire.socket.write(input);
-  const lines = await wire.waitForLines(count);
-  wire.socket.destroy();
+  const connection = await openRawConnection(port);
+  connection.socket.write(input);
+  const lines = await connection.waitForLines(count);
+  connection.socket.destroy();
   return lines;
 }
 
 /** Sends `input`, leaves the connection open, and resolves with everything received once the server has closed it. */
 export async function sendAndReadAll(port: number, input: string | Uint8Array): Promise<string> {
-  const wire = await openWire(port);
-  wire.socket.write(input);
-  return wire.closed;
+  const connection = await openRawConnection(port);
+  connection.socket.write(input);
+  return connection.closed;
 }

@@ -1,5 +1,6 @@
 /**
- * Sends many nonsensical, truncated and corrupted requests. Each must get a response, because an exception would crash the node.
+ * Sends many nonsensical and corrupted requests. The server must respond to each of them, because an uncaught exception would
+ * crash the node.
  */
 import { expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';

@@ -1,17 +1,17 @@
 /**
- * The language of the scripts below scripts/calls: calls of etcd's API, and a cluster's responses. Messages are those of etcd's JSON
- * gateway, without quotes around names and with bytes as text.
+ * Runs the scripts in scripts/calls, which list etcd API calls and their responses. Messages are written as in etcd's JSON
+ * gateway, except that field names have no quotes and bytes are plain text.
  *
- *   Put {key: "a"}             a call
- *   Put token=x {key: "a"}     with a header field
+ *   Put {key: "a"}             makes a call
+ *   Put token=x {key: "a"}     makes a call with the gRPC metadata `token: x`
  *   head Status {}             shows the revision in the header of the response, and nothing else
- *   Watch {create_request: …}  a message on the script's stream of this method
- *   hear 2 · hear 3 events     waits for that many more responses on the last stream, or for that many events
- *   begin A Lock {name: …}     a named call that runs in the background
+ *   Watch {create_request: …}  sends a message on a stream; a script has one stream per method
+ *   hear 2 · hear 3 events     waits for that many more responses (or events) on the stream that was used last
+ *   begin A Lock {name: …}     starts a call in the background and names it A
  *   end A · cancel A           `end` waits for the response of that call, and `cancel` cancels the call
  *   until 2 {key: "a"}         repeats a range request until it returns that many keys
  *
- * placeholders.ts describes the placeholders for revisions and leases. A response is shown after the revision in its header.
+ * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's revision first.
  * `"x*1000"` stands for a thousand x's.
  */
 import { assert, defined } from '../../../src/lib/assert.ts';
@@ -161,7 +161,10 @@ export class CallScript {
   }
 }
 
-/** Formats an error. The text of `unimplemented` is omitted, because clients do not compare it. */
+/**
+ * Formats an error. The message of an `unimplemented` error is omitted, because it may differ from etcd's and clients do not rely
+ * on it.
+ */
 function formatError(code: number, message: string): string {
   const [name = String(code)] = Object.entries(STATUS_CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;

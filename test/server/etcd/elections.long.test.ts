@@ -1,6 +1,6 @@
 /**
- * Tests the lock service with a third-party gRPC stack, at all nodes and while the leader dies. Also checks that a real etcd
- * still gives the responses that the scripts expect.
+ * Tests the lock service with a third-party gRPC client, through every node and across a leader crash. Also checks that a real
+ * etcd still gives the responses that the scripts in scripts/calls expect.
  */
 import { Client, credentials } from '@grpc/grpc-js';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -64,7 +64,7 @@ class FailoverClient {
 test('only one client at a time holds a lock, even if the clients use different nodes and the leader crashes', async () => {
   const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
   const addresses = cluster.nodes.map(({ client }) => client);
-  const holders: number[] = [];
+  const holderHistory: number[] = [];
   let holder: number | undefined;
   const runClient = async (id: number): Promise<void> => {
     const client = new FailoverClient(addresses, id);
@@ -74,8 +74,8 @@ test('only one client at a time holds a lock, even if the clients use different 
       const lock = await client.call('/v3lockpb.Lock/Lock', { name: b64('l'), lease });
       expect(holder).toBeUndefined();
       holder = id;
-      holders.push(id);
-      if (holders.length === CLIENT_COUNT) await (await cluster.leader()).crash();
+      holderHistory.push(id);
+      if (holderHistory.length === CLIENT_COUNT) await (await cluster.leader()).crash();
       await new Promise((resolve) => void setTimeout(resolve, 1));
       expect(holder).toBe(id);
       holder = undefined;
@@ -88,7 +88,7 @@ test('only one client at a time holds a lock, even if the clients use different 
   } finally {
     await cluster.stop();
   }
-  expect(holders).toHaveLength(CLIENT_COUNT * ROUNDS);
+  expect(holderHistory).toHaveLength(CLIENT_COUNT * ROUNDS);
 });
 
 test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {

@@ -18,7 +18,7 @@ const LOCK = '/v3lockpb.Lock/Lock';
 const UNLOCK = '/v3lockpb.Lock/Unlock';
 const CAMPAIGN = '/v3electionpb.Election/Campaign';
 const OBSERVE = '/v3electionpb.Election/Observe';
-const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
+const nextEventLoopTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
 let server: NodeServer;
@@ -47,7 +47,7 @@ async function startWaiting(lease: number, path = LOCK, headers: Readonly<Record
 }
 
 async function waitUntil(condition: () => boolean): Promise<void> {
-  while (!condition()) await tick();
+  while (!condition()) await nextEventLoopTurn();
 }
 
 describe('a client that waits for a lock', () => {
@@ -77,7 +77,7 @@ describe('a client that waits for a lock', () => {
     await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
-  test('leaves the queue even if it disconnected before its write to the queue was acknowledged', async () => {
+  test('leaves the queue even if it disconnects before the write that enqueues it is acknowledged', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (reply) => void heldReplies.push(reply);
     const call = client.open(LOCK);
@@ -123,7 +123,7 @@ describe('a client that waits for a lock', () => {
     expect(await call.outcome).toMatchObject({ code: 2, message: 'mutex: session is expired' });
   });
 
-  test('is granted a new lease if its request names none', async () => {
+  test('is granted a new lease if its request does not specify one', async () => {
     const call = client.open(LOCK);
     call.send({ name: b64('l') });
     await client.call(UNLOCK, { key: b64('l/7') });
@@ -152,7 +152,7 @@ describe('a client that waits for a lock', () => {
   });
 
   test(
-    'blocks no other client, however many clients wait, and causes no further requests until it is first in the queue',
+    'does not block other clients, and causes no further requests to the node until it is first in the queue',
     LONG,
     async () => {
       const count = 300; // This exceeds the in-flight limit of a connection.
@@ -180,7 +180,7 @@ function listValues({ responses }: Call): readonly string[] {
 }
 
 describe('an observer of an election', () => {
-  test('receives each value of a leader, and then the next leader', async () => {
+  test('receives each value that the leader proclaims, and then the value of the next leader', async () => {
     const call = client.open(OBSERVE);
     call.send({ name: b64('l') });
     await waitUntil(() => service.requests.length === 1);
@@ -203,7 +203,7 @@ describe('an observer of an election', () => {
     call.stream.pause();
     for (let i = 0; i < 40; i++) {
       service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
-      await tick();
+      await nextEventLoopTurn();
     }
     call.stream.resume();
     await waitUntil(() => listValues(call).at(-1)?.startsWith('39') === true);

@@ -1,20 +1,20 @@
 /**
- * The language of the scripts below scripts/etcdctl: commands of `etcdctl`, and what it prints.
+ * Runs the scripts in scripts/etcdctl, which list `etcdctl` commands and their expected output.
  *
- *   put a 1 · -w json get a      any command. Arguments with spaces are JSON strings
+ *   put a 1 · -w json get a      runs any command; an argument with spaces is written as a JSON string
  *   on 2 get a                   runs the command at the second node
  *   --endpoints ~1,~3 get a      runs the command at any of these nodes
- *   move-leader FOLLOWER         FOLLOWER and LEADER stand for nodes with these roles at the start of the block
- *   put a <x*1000                with standard input: a thousand x's
+ *   move-leader FOLLOWER         FOLLOWER and LEADER stand for the ids of nodes that had these roles when the block began
+ *   put a <x*1000                runs the command with a thousand x's as standard input
  *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
- *   set a=1 b=2                  sequential puts whose output is ignored
- *   begin A watch a              a named command that runs in the background
- *   say A progress               writes a line to its standard input
+ *   set a=1 b=2                  puts these keys one after the other, and prints nothing
+ *   begin A watch a              starts a command in the background and names it A
+ *   say A progress               writes a line to the standard input of command A
  *   until A PATTERN              waits until the command has printed a match of the pattern
  *   seen A · end A · stop A      `seen` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
  *   wait PATTERN get a           repeats a command until it prints a match of the pattern
  *
- * Each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
+ * Blank lines divide a script into blocks, and each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
  * values are shown as text, and headers show only the revision.
  */
 import { spawnSync } from 'node:child_process';
@@ -27,10 +27,10 @@ import { Placeholders, callMethod, base64, asFields } from './placeholders.ts';
 
 const ENV = { ETCDCTL_API: '3' };
 /** The reason why the scripts cannot run on this machine, or undefined if they can. */
-export const ETCDCTL_PROBLEM: string | undefined = findEtcdctlProblem();
-if (ETCDCTL_PROBLEM !== undefined) process.stderr.write(`Tests with etcdctl are skipped: ${ETCDCTL_PROBLEM}\n`);
+export const ETCDCTL_SKIP_REASON: string | undefined = findEtcdctlSkipReason();
+if (ETCDCTL_SKIP_REASON !== undefined) process.stderr.write(`Tests with etcdctl are skipped: ${ETCDCTL_SKIP_REASON}\n`);
 
-function findEtcdctlProblem(): string | undefined {
+function findEtcdctlSkipReason(): string | undefined {
   const { stdout } = spawnSync('etcdctl', ['version'], { encoding: 'utf8', env: { ...process.env, ...ENV } });
   const [, version] = /^etcdctl version: (\S+)/.exec(stdout ?? '') ?? [];
   if (version?.startsWith('3.4.') === true) return undefined;

@@ -1,11 +1,13 @@
-/** For every script, `etcdctl` prints the same at a leader and at a follower as it does with etcd. */
+/**
+ * Checks that `etcdctl` prints the same output for every script as with a real etcd, whether it talks to a leader or a follower.
+ */
 import { describe } from 'vitest';
 import { ROLES, useCluster } from './script-cluster.ts';
-import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
+import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { skipBecause } from '../../support/requirements.ts';
 
 const getPorts = useCluster();
 
-describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
+describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_SKIP_REASON), (role) => {
   testEtcdctl(new URL('scripts/etcdctl', import.meta.url), () => getPorts(role));
 });

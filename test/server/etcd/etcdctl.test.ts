@@ -7,17 +7,17 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
-import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
+import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
 
 const getPorts = useCluster();
 
-describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
+describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_SKIP_REASON), (role) => {
   testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
 });
 
-describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
+describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON), () => {
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
     const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
     const server = await NodeServer.listen({ ...serverOptions, tls: NODE_CERT });

@@ -1,4 +1,7 @@
-/** A gRPC client for etcd's API, built on our own HTTP/2. The tests of HTTP/2 itself use third-party clients. */
+/**
+ * A gRPC client for etcd's API, built on this project's HTTP/2 implementation. That implementation is tested separately with
+ * third-party clients.
+ */
 import { type Socket, connect } from 'node:net';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';

@@ -59,7 +59,7 @@ test.each([
   expect(statuses).toEqual(expected.map((status) => ({ status })));
 });
 
-test('an unknown service is reported by both Check and Watch', async () => {
+test('both Check and Watch report an unknown service name as unknown', async () => {
   // The gRPC status code 5 is NOT_FOUND.
   expect(await client.call(CHECK, { service: 'x' })).toMatchObject({ code: 5, message: 'unknown service' });
   const call = client.open(WATCH);
@@ -67,7 +67,7 @@ test('an unknown service is reported by both Check and Watch', async () => {
   expect(await waitForStatuses(call, 1)).toEqual([{ status: 'SERVICE_UNKNOWN' }]);
 });
 
-test('watchers receive each change once, and share one check of the node', async () => {
+test('health watchers receive each status change once, and the server polls the node once for all of them', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const calls = Array.from({ length: 3 }, () => client.open(WATCH));
   for (const call of calls) call.send({});

@@ -6,7 +6,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { openWire } from '../wire.ts';
+import { openRawConnection } from '../wire.ts';
 import { StoreService } from './store-service.ts';
 
 let service: StoreService;
@@ -21,7 +21,7 @@ beforeEach(async () => {
 
 afterEach(() => server.close());
 
-/** A request whose body is open. */
+/** A POST request whose body is still being written. */
 interface StreamingPost {
   readonly body: { write(text: string): unknown; end(): unknown };
   /** Returns the lines of the response so far. */
@@ -83,7 +83,7 @@ describe.each([
     expect(lines().filter((line) => RENEWAL_RESPONSE.test(line))).toHaveLength(4);
   });
 
-  test('watches are created, canceled and report progress while the request body is open', async () => {
+  test('a client can create watches, cancel them and request progress while the request body is open', async () => {
     const { body, lines, hasEnded } = post('/v3/watch');
     const steps = [
       ['{"create_request":{"key":"YQ=="}}', /"created":true/],
@@ -106,12 +106,12 @@ describe.each([
   test.each([
     ['text that is not a message', 'x', 'must begin with {'],
     ['a message with an invalid field', '{"ID":"x"}', 'ID'],
-    ['half a message followed by the end', '{"ID":', 'not complete'],
-    ['half a message followed by nothing', '{"ID":', 'did not arrive in time'],
+    ['a partial message followed by the end of the body', '{"ID":', 'not complete'],
+    ['a partial message that is never completed', '{"ID":', 'did not arrive in time'],
   ])('%s ends the stream with an error, after the responses to earlier messages', async (name, text, errorText) => {
     const { body, lines, hasEnded } = post('/v3/lease/keepalive');
     body.write(`{"ID":5}${text}`);
-    if (name.endsWith('the end')) body.end();
+    if (name.endsWith('the end of the body')) body.end();
     await expect.poll(hasEnded).toBe(true);
     expect(lines()).toHaveLength(2);
     expect(lines()[0]).toMatch(RENEWAL_RESPONSE);
@@ -121,19 +121,19 @@ describe.each([
 });
 
 test('a stream waits for the responses to earlier requests on its connection', async () => {
-  const wire = await openWire(server.port);
+  const connection = await openRawConnection(server.port);
   const heldReplies: (() => void)[] = [];
   service.deliver = (send) => void heldReplies.push(send);
   const body = '{"key":"YQ=="}';
-  wire.socket.write(`POST /v3/kv/put HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
-  wire.socket.write('POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{"ID":5}\r\n');
+  connection.socket.write(`POST /v3/kv/put HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  connection.socket.write('POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{"ID":5}\r\n');
   await expect.poll(() => service.requests.length).toBe(1);
   await new Promise((resolve) => void setTimeout(resolve, 50));
   expect(service.requests).toHaveLength(1);
   service.deliver = (send) => send();
   for (const send of heldReplies) send();
-  await expect.poll(wire.text).toMatch(RENEWAL_RESPONSE);
-  wire.socket.write('8\r\n{"ID":5}\r\n0\r\n\r\n');
-  await expect.poll(() => wire.text().match(new RegExp(RENEWAL_RESPONSE, 'g'))).toHaveLength(2);
-  wire.socket.destroy();
+  await expect.poll(connection.text).toMatch(RENEWAL_RESPONSE);
+  connection.socket.write('8\r\n{"ID":5}\r\n0\r\n\r\n');
+  await expect.poll(() => connection.text().match(new RegExp(RENEWAL_RESPONSE, 'g'))).toHaveLength(2);
+  connection.socket.destroy();
 });

@@ -8,7 +8,7 @@ import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
-const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
+const nextEventLoopTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
 let server: NodeServer;
@@ -27,7 +27,7 @@ afterEach(async () => {
 });
 
 describe('responses', () => {
-  test('a list of 50 MiB arrives complete, and is read in pages at one revision', async () => {
+  test('a range response of 50 MiB arrives complete, and the server reads it in pages at one revision', async () => {
     const value = '\x07'.repeat(MIB);
     for (let i = 0; i < 50; i++) service.apply(createPut(`k${String(i).padStart(2, '0')}`, value));
     service.apply(createPut('l', value));
@@ -51,7 +51,7 @@ describe('responses', () => {
     expect(limitedOutcome.responses).toMatchObject([{ more: true, count: '50' }]);
   });
 
-  test('a list that is too large for one reply of the node also arrives complete through the gateway', async () => {
+  test('a range response that the server must read in several pages also arrives complete through the JSON gateway', async () => {
     for (let i = 0; i < 17; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const range = { key: b64('k'), range_end: b64('l') };
     const { responses } = await client.call('/etcdserverpb.KV/Range', range);
@@ -66,7 +66,7 @@ describe('responses', () => {
     call.stream.pause();
     call.send({ key: b64('k'), range_end: b64('l') });
     call.stream.end();
-    while (service.requests.length === 0) await tick();
+    while (service.requests.length === 0) await nextEventLoopTurn();
     // Wait until the server closes an idle client. By then, its stall timeout and idle timeout have passed.
     const idleClient = new GrpcClient(server.port);
     await new Promise((resolve) => void idleClient.socket.once('close', resolve));
@@ -75,24 +75,24 @@ describe('responses', () => {
     expect(await call.outcome).toMatchObject({ responses: [{ count: '6' }], code: 0 });
   });
 
-  test('a long list that is read slowly delays no other call on its connection', async () => {
-    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const reader = new GrpcClient(lenientServer.port);
+  test('a large range response that is read slowly does not delay other calls on its connection', async () => {
+    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const reader = new GrpcClient(serverWithDefaultLimits.port);
     for (let i = 0; i < 40; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const everything = { key: b64('k'), range_end: b64('l') };
     expect(await reader.call('/etcdserverpb.KV/Range', everything)).toMatchObject({ code: 0 });
-    const listCall = reader.open('/etcdserverpb.KV/Range');
-    listCall.stream.pause();
-    listCall.send(everything);
-    listCall.stream.end();
+    const rangeCall = reader.open('/etcdserverpb.KV/Range');
+    rangeCall.stream.pause();
+    rangeCall.send(everything);
+    rangeCall.stream.end();
     const puts = ['a', 'b', 'c'].map((key) => reader.call('/etcdserverpb.KV/Put', { key: b64(key) }));
     for (const { code } of await Promise.all(puts)) expect(code).toBe(0);
     expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('a') })).toMatchObject({ code: 0 });
-    expect(listCall.responses).toEqual([]);
-    listCall.stream.resume();
-    expect(await listCall.outcome).toMatchObject({ code: 0, responses: [{ count: '40' }] });
+    expect(rangeCall.responses).toEqual([]);
+    rangeCall.stream.resume();
+    expect(await rangeCall.outcome).toMatchObject({ code: 0, responses: [{ count: '40' }] });
     reader.close();
-    await lenientServer.close();
+    await serverWithDefaultLimits.close();
   });
 });
 
@@ -100,7 +100,7 @@ describe('timeouts', () => {
   test('a stream that requires a leader fails some time after the leader is lost', async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { hasleader: 'true' });
     call.send({ ID: 1 });
-    while (call.responses.length === 0) await tick();
+    while (call.responses.length === 0) await nextEventLoopTurn();
     service.leader = 0;
     // The gRPC status code 14 is UNAVAILABLE.
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: no leader' });

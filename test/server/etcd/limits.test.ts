@@ -1,5 +1,5 @@
 /**
- * Tests the limits on the memory and time that gRPC clients can cost a node, and on the size of messages.
+ * Tests the limits on message size, and on the memory and time that a node spends on gRPC clients.
  *
  * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8) and
  * UNAVAILABLE (14).
@@ -20,7 +20,7 @@ import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
-const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
+const nextEventLoopTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
 let server: NodeServer;
@@ -44,7 +44,8 @@ describe('admission control', () => {
   const owner = { unsentBytes: () => unsentBytes, destroy: () => undefined };
 
   /**
-   * Admission control polls while a request waits. If it were left open, its timer would fire during the tests of other files.
+   * Creates an admission controller that is closed when the test ends. Otherwise its polling timer would keep firing during the
+   * tests of other files.
    */
   function createAdmission(): ConnectionAdmission {
     const admission = new ConnectionAdmission(limits, owner);
@@ -120,34 +121,34 @@ function isBehind({ responses }: Call): boolean {
 }
 
 describe('responses', () => {
-  test('a client that reads nothing is sent only a few responses, and is reset', async () => {
+  test('a client that reads nothing is sent only a few responses, and then its connection is reset', async () => {
     service.apply(createPut('k', 'v'.repeat(MIB)));
     // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b64('k') };
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
-    while (service.requests.length === 0) await tick();
+    while (service.requests.length === 0) await nextEventLoopTurn();
     client.socket.pause();
-    while (server.connectionCount > 0) await tick();
+    while (server.connectionCount > 0) await nextEventLoopTurn();
     expect(service.requests.length).toBeLessThan(40);
   });
 
   test('watches that are read slowly delay no other call on their connection', async () => {
-    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const reader = new GrpcClient(lenientServer.port);
+    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const reader = new GrpcClient(serverWithDefaultLimits.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
     for (const call of calls) call.send({ create_request: { key: b64('k') } });
-    while (calls.some(({ responses }) => responses.length === 0)) await tick();
+    while (calls.some(({ responses }) => responses.length === 0)) await nextEventLoopTurn();
     for (const { stream } of calls) stream.pause();
     for (let i = 0; i < 3; i++) {
       service.apply(createPut('k', 'v'.repeat(MIB)));
-      await tick();
+      await nextEventLoopTurn();
     }
     expect(await reader.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code: 0 });
     expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('k') })).toMatchObject({ code: 0 });
     for (const { stream } of calls) stream.resume();
-    while (calls.some(isBehind)) await tick();
+    while (calls.some(isBehind)) await nextEventLoopTurn();
     reader.close();
-    await lenientServer.close();
+    await serverWithDefaultLimits.close();
   });
 
   test('a client that reads gets all responses', async () => {
@@ -170,18 +171,18 @@ describe('requests', () => {
     expect(await call.outcome).toMatchObject({ code: 3, message: 'the call ended without a request' });
   });
 
-  test('half-sent requests are kept up to a limit, and then rejected', async () => {
+  test('partial requests are buffered up to a limit, and rejected beyond it', async () => {
     const partialMessage = Buffer.alloc(MIB);
     // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
     partialMessage.writeUInt32BE(2 * MIB - 8, 1);
-    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const greedyClient = new GrpcClient(lenientServer.port);
+    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const greedyClient = new GrpcClient(serverWithDefaultLimits.port);
     const calls = Array.from({ length: 80 }, () => greedyClient.open('/etcdserverpb.KV/Put'));
     for (const { stream } of calls) stream.write(partialMessage);
     const rejection = await Promise.race(calls.map(({ outcome }) => outcome));
     expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
     greedyClient.close();
-    await lenientServer.close();
+    await serverWithDefaultLimits.close();
   });
 });
 
@@ -212,7 +213,7 @@ describe('timeouts', () => {
   test('a node that stops ends its streams at once, so that their clients fail over', async () => {
     const call = client.open('/etcdserverpb.Watch/Watch');
     call.send({ create_request: { key: b64('k') } });
-    while (call.responses.length === 0) await tick();
+    while (call.responses.length === 0) await nextEventLoopTurn();
     const closed = server.close();
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: server stopped' });
     await closed;

@@ -43,7 +43,7 @@ afterEach(async () => {
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
 /** The numeric id that the server derives from the cluster name "test". */
 const CLUSTER_ID = '18007334074686647077';
-const header = (revision = 3): object => ({
+const createHeader = (revision = 3): object => ({
   cluster_id: CLUSTER_ID,
   member_id: '2',
   ...(revision === 0 ? {} : { revision: String(revision) }),
@@ -71,12 +71,12 @@ function createFailingCases(paths: readonly (readonly [grpc: string, gateway: st
 
 /** Each case has the gRPC method, the gateway path, the request, and the response or the code and text of the error. */
 const CALLS: readonly Case[] = [
-  ['KV/Range', '/kv/range', { key: b64('a') }, { header: header(), kvs: [KV_A], count: '1' }],
+  ['KV/Range', '/kv/range', { key: b64('a') }, { header: createHeader(), kvs: [KV_A], count: '1' }],
   [
     'KV/Range',
     '/kv/range',
     { key: b64('\0'), range_end: b64('\0'), limit: 1, sort_target: 'MOD', sort_order: 'DESCEND' },
-    { header: header(), kvs: [KV_B], more: true, count: '2' },
+    { header: createHeader(), kvs: [KV_B], more: true, count: '2' },
   ],
   ['KV/Range', '/kv/range', {}, [3, 'etcdserver: key is not provided']],
   [
@@ -85,14 +85,14 @@ const CALLS: readonly Case[] = [
     { key: b64('a'), revision: 9 },
     [11, 'etcdserver: mvcc: required revision is a future revision'],
   ],
-  ['KV/Put', '/kv/put', { key: b64('a'), value: b64('3'), prev_kv: true }, { header: header(4), prev_kv: KV_A }],
+  ['KV/Put', '/kv/put', { key: b64('a'), value: b64('3'), prev_kv: true }, { header: createHeader(4), prev_kv: KV_A }],
   ['KV/Put', '/kv/put', { value: b64('3') }, [3, 'etcdserver: key is not provided']],
   ['KV/Put', '/kv/put', { key: b64('a'), lease: '8' }, [5, 'etcdserver: requested lease not found']],
   [
     'KV/DeleteRange',
     '/kv/deleterange',
     { key: b64('a'), range_end: b64('c'), prev_kv: true },
-    { header: header(4), deleted: '2', prev_kvs: [KV_A, KV_B] },
+    { header: createHeader(4), deleted: '2', prev_kvs: [KV_A, KV_B] },
   ],
   [
     'KV/Txn',
@@ -106,7 +106,7 @@ const CALLS: readonly Case[] = [
       failure: [{ request_delete_range: { key: b64('a') } }],
     },
     {
-      header: header(4),
+      header: createHeader(4),
       succeeded: true,
       responses: [
         { response_put: { header: { revision: '4' } } },
@@ -121,25 +121,25 @@ const CALLS: readonly Case[] = [
     },
   ],
   ['KV/Txn', '/kv/txn', { success: [{}] }, [3, 'etcdserver: key not found']],
-  ['KV/Compact', '/kv/compaction', { revision: '2' }, { header: header() }],
+  ['KV/Compact', '/kv/compaction', { revision: '2' }, { header: createHeader() }],
   ['KV/Compact', '/kv/compaction', { revision: 9 }, [11, 'etcdserver: mvcc: required revision is a future revision']],
-  ['Lease/LeaseGrant', '/lease/grant', { TTL: 30, ID: 9 }, { header: header(), ID: '9', TTL: '30' }],
+  ['Lease/LeaseGrant', '/lease/grant', { TTL: 30, ID: 9 }, { header: createHeader(), ID: '9', TTL: '30' }],
   ['Lease/LeaseGrant', '/lease/grant', { TTL: 30, ID: '7' }, [9, 'etcdserver: lease already exists']],
-  ['Lease/LeaseRevoke', '/lease/revoke', { ID: 7 }, { header: header(4) }],
+  ['Lease/LeaseRevoke', '/lease/revoke', { ID: 7 }, { header: createHeader(4) }],
   ['Lease/LeaseRevoke', '/kv/lease/revoke', { ID: 8 }, [5, 'etcdserver: requested lease not found']],
   [
     'Lease/LeaseTimeToLive',
     '/lease/timetolive',
     { ID: 7, keys: true },
-    { header: header(), ID: '7', TTL: '60', grantedTTL: '60', keys: [b64('b')] },
+    { header: createHeader(), ID: '7', TTL: '60', grantedTTL: '60', keys: [b64('b')] },
   ],
-  ['Lease/LeaseTimeToLive', '/kv/lease/timetolive', { ID: 8 }, { header: header(), ID: '8', TTL: '-1' }],
-  ['Lease/LeaseLeases', '/lease/leases', {}, { header: header(), leases: [{ ID: '7' }] }],
+  ['Lease/LeaseTimeToLive', '/kv/lease/timetolive', { ID: 8 }, { header: createHeader(), ID: '8', TTL: '-1' }],
+  ['Lease/LeaseLeases', '/lease/leases', {}, { header: createHeader(), leases: [{ ID: '7' }] }],
   [
     'Cluster/MemberList',
     '/cluster/member/list',
     {},
-    expect.objectContaining({ header: header(0), members: expect.any(Array) }),
+    expect.objectContaining({ header: createHeader(0), members: expect.any(Array) }),
   ],
   [
     'Cluster/MemberAdd',
@@ -163,13 +163,13 @@ const CALLS: readonly Case[] = [
     'Cluster/MemberPromote',
     '/cluster/member/promote',
     { ID: 3 },
-    expect.objectContaining({ header: header(0), members: expect.any(Array) }),
+    expect.objectContaining({ header: createHeader(0), members: expect.any(Array) }),
   ],
   [
     'Cluster/MemberUpdate',
     '/cluster/member/update',
     { ID: 3, peerURLs: ['http://127.0.0.1:8003'] },
-    expect.objectContaining({ header: header(0), members: expect.any(Array) }),
+    expect.objectContaining({ header: createHeader(0), members: expect.any(Array) }),
   ],
   [
     'Cluster/MemberUpdate',
@@ -177,30 +177,35 @@ const CALLS: readonly Case[] = [
     { ID: 3, peerURLs: ['http://127.0.0.1:8004'] },
     [12, expect.stringContaining('oxide-kv member remove')],
   ],
-  ['v3lockpb.Lock/Lock', '/lock/lock', { name: b64('l'), lease: 7 }, { header: header(4), key: b64('l/7') }],
+  ['v3lockpb.Lock/Lock', '/lock/lock', { name: b64('l'), lease: 7 }, { header: createHeader(4), key: b64('l/7') }],
   ['v3lockpb.Lock/Lock', '/lock/lock', { lease: 8 }, [2, 'etcdserver: requested lease not found']],
-  ['v3lockpb.Lock/Unlock', '/lock/unlock', { key: b64('b') }, { header: header(4) }],
+  ['v3lockpb.Lock/Unlock', '/lock/unlock', { key: b64('b') }, { header: createHeader(4) }],
   [
     'v3electionpb.Election/Campaign',
     '/election/campaign',
     { name: b64('e'), lease: 7, value: b64('x') },
-    { header: header(4), leader: { name: b64('e'), key: b64('e/7'), rev: '4', lease: '7' } },
+    { header: createHeader(4), leader: { name: b64('e'), key: b64('e/7'), rev: '4', lease: '7' } },
   ],
   [
     'v3electionpb.Election/Proclaim',
     '/election/proclaim',
     { leader: { key: b64('b'), rev: 3, lease: 7 }, value: b64('x') },
-    { header: header(4) },
+    { header: createHeader(4) },
   ],
   ['v3electionpb.Election/Leader', '/election/leader', { name: b64('e') }, [2, 'election: no leader']],
-  ['v3electionpb.Election/Resign', '/election/resign', { leader: { key: b64('b'), rev: 3 } }, { header: header(4) }],
+  [
+    'v3electionpb.Election/Resign',
+    '/election/resign',
+    { leader: { key: b64('b'), rev: 3 } },
+    { header: createHeader(4) },
+  ],
   [
     'Maintenance/Status',
     '/maintenance/status',
     {},
-    expect.objectContaining({ header: header(), version: '3.5.21', leader: '2', dbSize: '142' }),
+    expect.objectContaining({ header: createHeader(), version: '3.5.21', leader: '2', dbSize: '142' }),
   ],
-  ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, { header: header() }],
+  ['Maintenance/Alarm', '/maintenance/alarm', { action: 'GET' }, { header: createHeader() }],
   [
     'Maintenance/Alarm',
     '/maintenance/alarm',
@@ -212,21 +217,21 @@ const CALLS: readonly Case[] = [
     name,
     '/maintenance/hash',
     {},
-    { header: header(), hash: 1_848_723_582, compact_revision: '-1' },
+    { header: createHeader(), hash: 1_848_723_582, compact_revision: '-1' },
   ]),
-  ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', { targetID: 3 }, { header: header() }],
+  ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', { targetID: 3 }, { header: createHeader() }],
   ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', {}, [9, 'etcdserver: bad leader transferee']],
-  ['Auth/AuthStatus', '/auth/status', {}, { header: header() }],
+  ['Auth/AuthStatus', '/auth/status', {}, { header: createHeader() }],
   ['Auth/AuthEnable', '/auth/enable', {}, [9, 'etcdserver: root user does not exist']],
-  ['Auth/AuthDisable', '/auth/disable', {}, { header: header() }],
+  ['Auth/AuthDisable', '/auth/disable', {}, { header: createHeader() }],
   [
     'Auth/Authenticate',
     '/auth/authenticate',
     { name: 'a', password: 'b' },
     [9, 'etcdserver: authentication is not enabled'],
   ],
-  ['Auth/UserList', '/auth/user/list', {}, { header: header() }],
-  ['Auth/RoleList', '/auth/role/list', {}, { header: header() }],
+  ['Auth/UserList', '/auth/user/list', {}, { header: createHeader() }],
+  ['Auth/RoleList', '/auth/role/list', {}, { header: createHeader() }],
   ...createFailingCases(
     [
       ['Auth/UserAdd', '/auth/user/add'],
@@ -298,8 +303,8 @@ describe('LeaseKeepAlive', () => {
     expect(await call.outcome).toMatchObject({
       code: 0,
       responses: [
-        { header: header(), ID: '7', TTL: '60' },
-        { header: header(), ID: '8' },
+        { header: createHeader(), ID: '7', TTL: '60' },
+        { header: createHeader(), ID: '8' },
       ],
     });
   });
@@ -308,8 +313,8 @@ describe('LeaseKeepAlive', () => {
     const request = { method: 'POST', body: '{"ID":7}{"ID":"8"}\n' };
     const response = await fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, request);
     const results = [
-      { header: header(), ID: '7', TTL: '60' },
-      { header: header(), ID: '8' },
+      { header: createHeader(), ID: '7', TTL: '60' },
+      { header: createHeader(), ID: '8' },
     ];
     expect(await response.text()).toBe(results.map((result) => `${JSON.stringify({ result })}\n`).join(''));
   });
@@ -360,7 +365,7 @@ describe('calls', () => {
     expect(service.submitOptions.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
   });
 
-  test('writes are submitted so that the node can retry them safely', async () => {
+  test('writes are submitted with the option that lets the node retry them without applying them twice', async () => {
     await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
     expect(service.submitOptions).toEqual([{ forward: true, retryInNodeSession: true }]);
   });
@@ -385,7 +390,7 @@ describe('calls', () => {
     expect(service.requests).toMatchObject([{ kind: 'query', serializable: true }]);
   });
 
-  test('a transaction is serializable if all its reads are, but not if it has only comparisons', async () => {
+  test('a transaction is submitted as serializable only if it has at least one read and all its reads are serializable', async () => {
     const compare = [{ key: b64('a'), target: 'VERSION', version: 1 }];
     const read = { request_range: { key: b64('a'), serializable: true } };
     for (const success of [[read], [read, { request_range: { key: b64('a') } }], []])
@@ -422,13 +427,13 @@ describe('calls', () => {
     [createErrorReply('storage_full', '…'), 8, 'etcdserver: mvcc: database space exceeded'],
     [createErrorReply('too_large', '…'), 3, 'etcdserver: request is too large'],
     [createErrorReply('not_leader', '…'), 14, 'etcdserver: not leader'],
-  ])('%j is translated to the error of etcd', async (reply, code, message) => {
+  ])('%j is translated to the corresponding etcd error', async (reply, code, message) => {
     service.intercept = () => reply;
     expect(await client.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code, message });
   });
 });
 
-test('revisions 0 and 1 can each be compacted once, and -1 cannot, as in etcd', async () => {
+test('as in etcd, a compaction to revision 0 or 1 succeeds only once, and a compaction to revision -1 always fails', async () => {
   const outcomes: boolean[] = [];
   for (const revision of [-1, 0, 0, -1, 1, 1, 0]) {
     const request = { method: 'POST', body: JSON.stringify({ revision }) };

@@ -1,5 +1,5 @@
 /**
- * Formats messages for the scripts of etcd's API. Names have no quotes, bytes are text, and numbers that vary between runs become
+ * Formats messages for the scripts that test etcd's API. Field names have no quotes, bytes are text, and numbers that vary between runs become
  * placeholders. `@0` is the revision at which a script begins, and `@1` the next one. `L1` and `H1` are the first lease and the
  * first hash that appear. `~` stands for any time, size or id.
  */
@@ -21,7 +21,7 @@ export class Placeholders {
   readonly #hashes: string[] = [];
   #firstRevision = 0;
 
-  /** Deletes all keys and leases of a cluster that nobody else uses, and counts revisions from there. */
+  /** Deletes all keys and leases, and makes the resulting revision `@0`. No other test may use the cluster at the same time. */
   async reset(client: GrpcClient): Promise<void> {
     const { leases = [] } = asFields(await callMethod(client, 'LeaseLeases'));
     assert(Array.isArray(leases), 'Expected a list of leases');

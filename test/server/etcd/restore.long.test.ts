@@ -17,7 +17,7 @@ const needsEtcd = requirePrograms('etcd', 'etcdctl');
 const ALL_KEYS = { key: b64('\0'), range_end: b64('\0') };
 const COMPACT_REVISION = 60;
 
-/** Writes deletions, transactions and leases, with a compaction halfway. Returns the last revision. */
+/** Writes a history of transactions, deletions and leases, and compacts its first half. Returns the last revision. */
 async function writeHistory(client: GrpcClient): Promise<number> {
   const random = new Random('restore');
   for (const ID of [11, 12]) await callMethod(client, 'LeaseGrant', { ID, TTL: 900 });
@@ -65,7 +65,7 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
 }
 
 test.each(['memory', 'lsm'] as const)(
-  'etcd restores the keys, history, hashes and leases of a store with the %s engine',
+  'a real etcd can restore our snapshot with its keys, history, hashes and leases (%s engine)',
   needsEtcd,
   async (engine) => {
     const cluster = await Cluster.start({ nodes: 3, clientPorts: true, engine });
@@ -96,7 +96,7 @@ test.each(['memory', 'lsm'] as const)(
   },
 );
 
-test('a store is restored from the database file of a stopped etcd', needsEtcd, async () => {
+test('a cluster can be restored from the database file of a stopped etcd', needsEtcd, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
   const port = await findFreePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);

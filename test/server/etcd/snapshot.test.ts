@@ -1,4 +1,7 @@
-/** `Snapshot` sends the parts of a backup as its client reads them, and sends the SHA-256 only after a complete backup. */
+/**
+ * The `Snapshot` RPC streams a backup only as fast as the client reads it, and sends the SHA-256 hash only if the backup is
+ * complete.
+ */
 import { createHash } from 'node:crypto';
 import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
@@ -34,7 +37,7 @@ class FakeBackup implements Backup {
     }
     this.sentCount += 1;
     if (this.#shouldFail && this.sentCount === this.#partCount)
-      return createErrorReply('unavailable', 'It was replaced');
+      return createErrorReply('unavailable', 'The backup failed');
     return { kind: 'part', bytes: PART, remainingBytes: (this.#partCount - this.sentCount) * PART.length };
   }
 
@@ -69,7 +72,7 @@ function extractBlobs(responses: readonly unknown[]): readonly Buffer[] {
   return responses.map((response) => Buffer.from(String(isObject(response) && response['blob']), 'base64'));
 }
 
-test('sends all parts, the remaining size after each, and the hash of the whole', async () => {
+test('sends each part with the number of remaining bytes, and then the hash of the whole backup', async () => {
   const backup = new FakeBackup(3);
   await startServer(backup);
   const { code, responses } = await client.call(SNAPSHOT_PATH, {});
@@ -82,7 +85,7 @@ test('sends all parts, the remaining size after each, and the hash of the whole'
   expect(backup.isClosed).toBe(true);
 });
 
-test('sends the same snapshot through the gateway, one line for each part', async () => {
+test('sends the same snapshot through the JSON gateway, one line for each part', async () => {
   await startServer(new FakeBackup(2));
   const response = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
     method: 'POST',
@@ -101,7 +104,7 @@ test('a backup that fails halfway ends with the error and without a hash', async
   const backup = new FakeBackup(3, true);
   await startServer(backup);
   const outcome = await client.call(SNAPSHOT_PATH, {});
-  expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: It was replaced' });
+  expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: The backup failed' });
   expect(extractBlobs(outcome.responses).map(({ length }) => length)).toEqual([PART.length, PART.length]);
   expect(backup.isClosed).toBe(true);
 });
@@ -121,7 +124,7 @@ test('produces no further parts while the client reads nothing', async () => {
   await expect.poll(() => backup.isClosed).toBe(true);
 });
 
-test('a node that cannot make backups responds with an error that names the alternative', async () => {
+test('a node that cannot make backups responds with an error that suggests `oxide-kv export`', async () => {
   await startServer();
   const { code, message } = await client.call(SNAPSHOT_PATH, {});
   expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);

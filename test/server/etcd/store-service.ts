@@ -25,7 +25,7 @@ export class StoreService implements NodeService {
   readonly requests: Request[] = [];
   readonly submitOptions: SubmitOptions[] = [];
   leader = 1;
-  /** If this hook returns a reply, that reply replaces the store's. */
+  /** If this hook returns a reply, the client gets that reply, and the store does not execute the request. */
   intercept: (request: Request) => Reply | undefined = () => undefined;
   /** Decides when a reply is delivered. By default it is delivered before `submit` returns. */
   deliver: (send: () => void) => void = (send) => send();

@@ -1,6 +1,6 @@
 /**
- * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads, and at a bounded
- * cost.
+ * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads. The memory and CPU
+ * time that the server spends on a slow client are bounded.
  */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
@@ -33,12 +33,12 @@ import { scaleIterations } from '../../support/iterations.ts';
 type Response = TypeOf<typeof WatchResponse>;
 type CreateOptions = Partial<TypeOf<typeof WatchCreateRequest>>;
 
-/** A store with its watches, without a node around it. */
-class Store implements NodeService {
+/** A fake node that has only a state machine and its watches. */
+class FakeWatchService implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** The number of times that changes were delivered to a watch. */
   deliveryCount = 0;
-  readonly controllers: Set<AdmissionController> = new Set();
+  readonly admissionControllers: Set<AdmissionController> = new Set();
   readonly #watches: Watches;
 
   constructor() {
@@ -77,13 +77,14 @@ class Store implements NodeService {
     this.apply(createPut(key, 'v'.repeat(valueBytes)));
   }
 
+  /** Simulates one iteration of the node's event loop, in which the watches receive their pending changes. */
   runTurn(): void {
     this.#watches.advance(0);
     // These tests run without an event loop, so they poll admission control by hand to make it measure the unsent bytes.
-    for (const admission of this.controllers) admission.poll();
+    for (const admission of this.admissionControllers) admission.poll();
   }
 
-  /** Runs turns of the node until no watch receives anything. */
+  /** Calls `runTurn()` until no watch receives anything. */
   runUntilIdle(): void {
     for (let previousCount = -1; previousCount !== this.deliveryCount;) {
       previousCount = this.deliveryCount;
@@ -127,7 +128,7 @@ class Client implements Output<Response> {
 
   constructor(service: NodeService, connection: Connection = new Connection()) {
     connection.clients.push(this);
-    if (service instanceof Store) service.controllers.add(connection.admission);
+    if (service instanceof FakeWatchService) service.admissionControllers.add(connection.admission);
     this.#connection = connection;
     this.stream = new WatchStream(new Context(service, true), this);
   }
@@ -166,7 +167,7 @@ class Client implements Output<Response> {
     this.#onSent = onSent;
   }
 
-  /** Reads all that was sent. */
+  /** Reads everything that the server has sent. */
   read(): void {
     this.unsentBytes = 0;
     const onSent = this.#onSent;
@@ -192,8 +193,8 @@ class Client implements Output<Response> {
 }
 
 /**
- * Finds the responses that report progress beyond the events sent so far. `expectedEvents` lists the expected `key@revision` of
- * each watch.
+ * Finds the responses whose revision tells the client that a watch is up to date, although an event at or before that revision
+ * has not been sent yet. `expectedEvents` lists the expected events of each watch as `key@revision`.
  */
 function findPrematureProgress(
   { responses }: Client,
@@ -220,7 +221,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
   const counts = { events: 0, compacted: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= scaleIterations(60); seed++) {
     const random = new Random(`etcd watches ${seed}`);
-    const store = new Store();
+    const store = new FakeWatchService();
     const model = new KvModel();
     const client = new Client(store);
     client.unsentBytesFactor = 5_000;
@@ -294,7 +295,7 @@ const ALL_KEYS = { key: '\0', range_end: '\0' };
 
 describe('a client that reads nothing', () => {
   test('costs the node a bounded amount of memory and no CPU time', () => {
-    const store = new Store();
+    const store = new FakeWatchService();
     const client = new Client(store);
     const fastClient = new Client(store);
     for (let id = 0; id < 20; id++) client.createWatch(ALL_KEYS);
@@ -306,8 +307,8 @@ describe('a client that reads nothing', () => {
     }
     expect(fastClient.listEvents(0)).toHaveLength(50);
     expect(client.maxUnsentBytes).toBeLessThan(1.2 * MIB);
-    // The fast client accounts for 50 deliveries. The 20 watches of the slow client get a few batches that they can send, and
-    // then one more batch each.
+    // The fast client accounts for 50 deliveries. The 20 watches of the slow client get fewer than 20 deliveries in total before
+    // its buffer is full. After that, each of them gets one more delivery, which it cannot send.
     expect(store.deliveryCount).toBeLessThan(50 + 20 + 20);
     // After the client has read once, the server fetches only as many changes from the store as fit into the client's buffer.
     const previousCount = store.deliveryCount;
@@ -320,8 +321,8 @@ describe('a client that reads nothing', () => {
     for (let id = 0; id < 20; id++) expect(client.listEvents(id)).toEqual(fastClient.listEvents(0));
   });
 
-  test('costs no more with many streams, and receives everything once it reads', () => {
-    const store = new Store();
+  test('costs no more memory if it opens many streams, and receives all events once it reads', () => {
+    const store = new FakeWatchService();
     const connection = new Connection();
     const clients = Array.from({ length: 40 }, () => new Client(store, connection));
     for (const client of clients) client.createWatch(ALL_KEYS);
@@ -346,8 +347,8 @@ describe('a client that reads nothing', () => {
     for (const client of clients) expect(client.listEvents(0)).toEqual(clients[0]?.listEvents(0));
   });
 
-  test('cannot send requests without limit', () => {
-    const client = new Client(new Store());
+  test('cannot send an unlimited number of requests', () => {
+    const client = new Client(new FakeWatchService());
     client.unsentBytesFactor = 1;
     const floodWithRequests = (): void => {
       for (let i = 0; i < 30_000; i++) client.createWatch({ key: 'b', range_end: 'a' });
@@ -364,7 +365,7 @@ function deleteLargeValues(create: CreateOptions): {
   readonly responses: readonly Response[];
   readonly otherWatchEvents: readonly string[];
 } {
-  const store = new Store();
+  const store = new FakeWatchService();
   for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
   const client = new Client(store);
   client.createWatch({ ...ALL_KEYS, prev_kv: true, ...create });
@@ -376,7 +377,7 @@ function deleteLargeValues(create: CreateOptions): {
   return { responses, otherWatchEvents: client.listEvents(1) };
 }
 
-describe('a revision that exceeds the usual size of a response', () => {
+describe('a revision whose events exceed the size limit of a response', () => {
   test('arrives in one response', () => {
     const { responses, otherWatchEvents } = deleteLargeValues({});
     expect(responses.map(({ header, events }) => [header?.revision, events.length])).toEqual([
@@ -394,8 +395,8 @@ describe('a revision that exceeds the usual size of a response', () => {
 });
 
 /**
- * Returns the events that a Go program would see for each watch. While etcd's client reassembles fragments, it drops the
- * responses of other watches, and it forgets the fragments if a watch is created or canceled in between.
+ * Returns the events that etcd's Go client would deliver for each watch. While that client reassembles fragments, it drops the
+ * responses of other watches. It also discards the fragments if a watch is created or canceled in between.
  */
 function receiveLikeGoClient(responses: readonly Response[]): ReadonlyMap<number, readonly string[]> {
   const eventsByWatch = new Map<number, string[]>();
@@ -415,7 +416,7 @@ test('no other response comes between the fragments of a revision', async () => 
   const counts = { fragments: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= scaleIterations(40); seed++) {
     const random = new Random(`fragments ${seed}`);
-    const store = new Store();
+    const store = new FakeWatchService();
     for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
     const client = new Client(store);
     client.unsentBytesFactor = seed % 2;
@@ -468,7 +469,7 @@ describe('a watch', () => {
 
   test('receives periodic progress notifications if its client asks for them', () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
-    const store = new Store();
+    const store = new FakeWatchService();
     const client = new Client(store);
     client.createWatch({ key: 'a', progress_notify: true });
     client.createWatch({ key: 'a' });
@@ -489,8 +490,8 @@ test.each([
   { start: -1, compacted: 1, events: [], reportedCompactRevision: 1 },
   { start: 0, compacted: 2, events: ['a@3'], reportedCompactRevision: undefined },
   { start: 1, compacted: 0, events: ['a@2', 'a@3'], reportedCompactRevision: undefined },
-])('a watch from revision $start after a compaction at $compacted gets the same response as from etcd', (testCase) => {
-  const store = new Store();
+])('a watch from revision $start after a compaction at $compacted behaves as it does in etcd', (testCase) => {
+  const store = new FakeWatchService();
   store.put('a');
   if (testCase.compacted > 0) store.apply({ kind: 'compact', revision: testCase.compacted });
   const client = new Client(store);

@@ -27,16 +27,16 @@ const buildNestedArrays = (depth: number): string => '['.repeat(depth) + ']'.rep
 
 describe('decodeRequest() rejects', () => {
   test.each([
-    ['[]', 'an object with one operation expected'],
-    ['7', 'an object with one operation expected'],
-    ['null', 'an object with one operation expected'],
-    ['{}', 'one operation expected, found 0'],
-    ['{"Get":{"key":"a"},"Status":{}}', 'one operation expected, found 2'],
+    ['[]', 'expected an object with one operation'],
+    ['7', 'expected an object with one operation'],
+    ['null', 'expected an object with one operation'],
+    ['{}', 'expected one operation, found 0'],
+    ['{"Get":{"key":"a"},"Status":{}}', 'expected one operation, found 2'],
     ['{"Get":"a"}', 'Get is "a", expected an object'],
     ['{"Status":null}', 'Status is null, expected an object'],
     [
       '{"get":{"key":"a"}}',
-      'unknown operation "get", known are Set, Get, Delete, Scan, Cas, Txn, BeginTx, DecideTx, AbortTx, Lock, Unlock, Watch, OpenSession, Status, Ready, AddNode, PromoteNode, RemoveNode, TransferLeader, Compact',
+      'unknown operation "get", expected one of Set, Get, Delete, Scan, Cas, Txn, BeginTx, DecideTx, AbortTx, Lock, Unlock, Watch, OpenSession, Status, Ready, AddNode, PromoteNode, RemoveNode, TransferLeader, Compact',
     ],
     ['"Shutdown"', 'unknown operation "Shutdown"'],
     ['{"__proto__":{}}', 'unknown operation "__proto__"'],
@@ -113,7 +113,7 @@ describe('decodeRequest() rejects', () => {
     ['{"Txn":{}}', 'then is missing, expected a list of at most 128'],
     ['{"Txn":{"then":[{"Scan":{"prefix":"a"}}]}}', 'then[0] is "Scan", expected Set, Get or Delete'],
     ['{"Txn":{"then":[{"Set":{"key":"a"}}]}}', 'value is missing, expected text'],
-    ['{"Txn":{"then":[7]}}', 'an object with one operation expected'],
+    ['{"Txn":{"then":[7]}}', 'expected an object with one operation'],
     ['{"Txn":{"if":[{"key":"a"}],"then":[]}}', 'value is missing, expected text'],
     ['{"Txn":{"if":[{"key":"a","token":1,"value":"1"}],"then":[]}}', 'field value is unknown'],
     [
@@ -160,7 +160,7 @@ describe('decodeRequest() rejects', () => {
     expect(findRejection(text)).toContain(reason);
   });
 
-  test('a key, prefix, value or scan limit that is one over its maximum, but not one at the maximum', () => {
+  test('a key, prefix, value or scan limit that exceeds its maximum, but accepts the maximum itself', () => {
     const { keyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
     expect(findRejection(buildGet(keyBytesMax))).toBeUndefined();
     expect(findRejection(buildScan(keyBytesMax))).toBeUndefined();
@@ -206,7 +206,8 @@ describe('parseJson()', () => {
       const ourResult = tryParse(() => parseJson(text));
       const builtInResult = tryParse(() => JSON.parse(text) as unknown);
       if (builtInResult === undefined) expect(ourResult, text).toBeUndefined();
-      // Our parser is stricter only about duplicates, surrogates, number ranges and sizes.
+      // Our parser may reject valid JSON that has duplicate fields, lone surrogates, numbers out of range, or too many or too
+      // deeply nested values.
       else if (ourResult !== undefined) expect(ourResult.value, text).toEqual(builtInResult.value);
       if (ourResult !== undefined) acceptedCount += 1;
     }

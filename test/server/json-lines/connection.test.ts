@@ -12,7 +12,7 @@ import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 let service: FakeService;
@@ -93,7 +93,7 @@ describe('json lines: requests and replies', () => {
     expect(service.data.get('k')).toEqual(encodeUtf8('2'));
   });
 
-  test('Cas fails with `compare_failed` and returns the actual value if that differs from the expected one', async () => {
+  test('Cas fails with `compare_failed` and returns the actual value if it is not the expected value', async () => {
     service.data.set('k', encodeUtf8('1'));
     const replies = await sendRequests(
       { Cas: { key: 'k', expected: '0', value: '2' } },
@@ -155,7 +155,7 @@ describe('json lines: requests and replies', () => {
     expect(await sendAndReadLines(server.port, `${request}\n`)).toEqual(['{"status":"ok","session":1}']);
   });
 
-  test('a session in a write reaches the node, and a retry gets the first response', async () => {
+  test('the session fields of a write are passed to the node, and a retry gets the same response as the first attempt', async () => {
     const [openResponse] = await sendRequests('OpenSession');
     expect(openResponse).toBe('{"status":"ok","session":1}');
     const write = { Set: { key: 'a', value: '1', session: { id: 1, seq: 3, acked_below: 2 } } };
@@ -174,7 +174,7 @@ describe('json lines: requests and replies', () => {
   });
 });
 
-describe('json lines: errors of the node', () => {
+describe('json lines: errors that the node returns', () => {
   const notLeader: Reply = {
     kind: 'error',
     code: 'not_leader',
@@ -214,7 +214,7 @@ describe('json lines: errors of the node', () => {
     ]);
   });
 
-  test.each([true, false])('the option forward: %s reaches the node', async (forward) => {
+  test.each([true, false])('the server passes its `forward` option (%s) to the node', async (forward) => {
     const otherServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
     await sendAndReadLines(otherServer.port, '"Status"\n');
     expect(service.submitOptions).toEqual([{ forward, retryInNodeSession: true }]);
@@ -222,7 +222,7 @@ describe('json lines: errors of the node', () => {
   });
 });
 
-describe('json lines: bytes', () => {
+describe('json lines: binary keys and values', () => {
   const rawBytes = fromLatin1('\u00ff\u0000a');
   const base64 = Buffer.from(rawBytes).toString('base64');
 
@@ -267,7 +267,7 @@ describe('json lines: bytes', () => {
   });
 
   test.each(['__proto__', 'constructor', 'toString', '', '\u0000', '😀', '10', '\ufeff', '\u2028', '"\\\n'])(
-    'the key %j is a key like any other',
+    'the key %j gets no special treatment',
     async (key) => {
       const replies = await sendRequests(
         { Set: { key, value: key } },
@@ -305,7 +305,7 @@ class FastReader extends Socket {
   }
 }
 
-test('json lines: a long reply yields to the event loop between its chunks, however fast it is read', async () => {
+test('json lines: the server yields to the event loop between the chunks of a long reply, however fast the client reads', async () => {
   service.data.set('k', new Uint8Array(1_048_576));
   const socket = new FastReader();
   const host = {
@@ -340,9 +340,9 @@ describe('json lines: framing and pipelining', () => {
     ['two escapes for the four bytes of an emoji', '\\ud83d\\ude00', 4],
   ])(
     'a key and a value at their size limits are accepted, with each character written as %s',
-    async (_, spelling, bytes) => {
-      const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
-      const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
+    async (_, encodedCharacter, bytesPerCharacter) => {
+      const key = encodedCharacter.repeat(LIMITS.keyBytesMax / bytesPerCharacter);
+      const value = encodedCharacter.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytesPerCharacter);
       const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
       expect(reply).toContain('"status":"ok"');
     },
@@ -355,8 +355,8 @@ describe('json lines: framing and pipelining', () => {
     ]);
   });
 
-  test('a request that arrives byte by byte is one request', async () => {
-    const wire = await openWire(server.port);
+  test('a request that arrives byte by byte is reassembled', async () => {
+    const wire = await openRawConnection(server.port);
     wire.socket.setNoDelay(true);
     for (const byte of Buffer.from(toLine({ Set: { key: 'é😀', value: '1' } }))) {
       wire.socket.write(Uint8Array.of(byte));
@@ -369,7 +369,7 @@ describe('json lines: framing and pipelining', () => {
   test('half-close: pending replies still arrive, then the connection closes', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.end(toLine({ Get: { key: 'a' } }) + toLine({ Get: { key: 'b' } }));
     while (heldReplies.length < 2) await new Promise(setImmediate);
     expect(wire.text()).toBe('');
@@ -380,7 +380,7 @@ describe('json lines: framing and pipelining', () => {
   test('pipelined requests take effect in order, with consecutive writes or reads in flight together', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const [set, get, del] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }, { Delete: { key: 'a' } }];
     wire.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
     const batchSizes: number[] = [];
@@ -399,10 +399,10 @@ describe('json lines: framing and pipelining', () => {
     ]);
   });
 
-  test('requests with "concurrent" and requests about the cluster do not wait for earlier requests', async () => {
+  test('Status and requests marked "concurrent" do not wait for earlier requests', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const [set, get] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }];
     wire.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(toLine).join(''));
     while (heldReplies.length < 3) await new Promise(setImmediate);
@@ -414,10 +414,10 @@ describe('json lines: framing and pipelining', () => {
   });
 
   test('half-close: a complete last line without a newline is accepted, and a truncated one is rejected', async () => {
-    const completeWire = await openWire(server.port);
+    const completeWire = await openRawConnection(server.port);
     completeWire.socket.end('{"Set":{"key":"a","value":"1"}}');
     expect(await completeWire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
-    const truncatedWire = await openWire(server.port);
+    const truncatedWire = await openRawConnection(server.port);
     truncatedWire.socket.end('{"Set":{"key":"b","value":"1"}');
     expect(await truncatedWire.closed).toContain('"code":"bad_request"');
     expect(service.writeCount).toBe(1);
@@ -427,7 +427,7 @@ describe('json lines: framing and pipelining', () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
     for (let i = 0; i < 50; i++) service.data.set(`k${i}`, encodeUtf8(String(i)));
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.write(Array.from({ length: 50 }, (_, i) => toLine({ Get: { key: `k${i}` } })).join(''));
     while (heldReplies.length < 50) await new Promise(setImmediate);
     for (const send of heldReplies.toReversed()) send();
@@ -436,10 +436,10 @@ describe('json lines: framing and pipelining', () => {
     wire.socket.destroy();
   });
 
-  test('replies of one tick arrive in one write', async () => {
+  test('replies that become ready in the same tick are sent in one socket write', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     let chunkCount = 0;
     wire.socket.on('data', () => (chunkCount += 1));
     wire.socket.write(toLine({ Get: { key: 'a' } }).repeat(100));
@@ -465,7 +465,7 @@ describe('json lines: framing and pipelining', () => {
 });
 
 describe('json lines: the server', () => {
-  test('listening on a port in use fails with the error code', async () => {
+  test('listening on a port that is in use fails with EADDRINUSE', async () => {
     const secondListen = NodeServer.listen({ host: '127.0.0.1', port: server.port, service, forward: true });
     await expect(secondListen).rejects.toBeInstanceOf(ListenError);
     await expect(secondListen).rejects.toMatchObject({
@@ -477,7 +477,7 @@ describe('json lines: the server', () => {
   test('close() responds to accepted requests, closes connections and frees the port', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.write(toLine({ Set: { key: 'a', value: '1' } }));
     while (heldReplies.length < 1) await new Promise(setImmediate);
     expect(server.connectionCount).toBe(1);
@@ -486,12 +486,12 @@ describe('json lines: the server', () => {
     expect(await wire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
     await closed;
     expect(server.connectionCount).toBe(0);
-    await expect(openWire(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    await expect(openRawConnection(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 
   test('close() does not wait forever for a response', async () => {
     service.deliver = () => undefined;
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.write(toLine({ Get: { key: 'a' } }));
     while (service.requests.length < 1) await new Promise(setImmediate);
     await server.close();

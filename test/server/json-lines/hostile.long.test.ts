@@ -1,6 +1,7 @@
 /**
- * Tests broken, misdirected and malicious clients. After each of them, the server must still respond to an honest client, must not
- * have executed any smuggled request, and must not have grown in memory. The limits are small to keep the tests fast.
+ * Tests clients that are buggy, malicious or speak another protocol. After each test, the server must still respond to a
+ * well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before. The server's limits
+ * are small to keep the tests fast.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -14,11 +15,11 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
-import type { Wire } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
+import type { RawConnection } from '../wire.ts';
 
 const MIB = 1_048_576;
-/** The limit covers both sides of the connection, because the attackers run in this process too. */
+/** The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too. */
 const GROWTH_MIB_MAX = 32;
 
 setFlagsFromString('--expose-gc');
@@ -45,8 +46,8 @@ const measureLiveMemoryMib = (): number => {
 let baselineMib = 0;
 
 /**
- * Returns how much the process has grown since before the first test. It collects garbage only if the growth is large, because a
- * collection takes longer than most of these tests: all files of a worker share one heap.
+ * Returns how much the memory in use has grown since before the first test. It collects garbage only if the growth is large. All
+ * test files of a worker share one heap, so a collection takes longer than most of these tests.
  */
 function measureGrowthMib(): number {
   const growthMib = measureMemoryMib() - baselineMib;
@@ -100,7 +101,7 @@ afterAll(() => {
 const yieldToEventLoop = (): Promise<void> => new Promise(setImmediate);
 
 /** Writes `chunk` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written. */
-async function flood({ socket, closed }: Wire, chunk: Uint8Array, bytesMax: number): Promise<number> {
+async function flood({ socket, closed }: RawConnection, chunk: Uint8Array, bytesMax: number): Promise<number> {
   let writtenBytes = 0;
   while (!socket.closed && socket.writable && writtenBytes < bytesMax) {
     writtenBytes += chunk.length;
@@ -120,7 +121,7 @@ const parseErrorCode = (response: string): unknown => {
   return typeof reply === 'object' && reply !== null && 'code' in reply ? reply.code : undefined;
 };
 
-describe('hostile: lines', () => {
+describe('hostile clients: oversized and malformed lines', () => {
   test('a line at the limit is accepted, and a longer one fails with `too_large` and closes the connection', async () => {
     await openServer({ partialRequestMs: 60_000 });
     const [reply] = await sendAndReadLines(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
@@ -144,9 +145,9 @@ describe('hostile: lines', () => {
     ]);
   });
 
-  test('an endless line in chunks of 64 KiB is cut off while it streams', async () => {
+  test('an endless line that arrives in chunks of 64 KiB is rejected while the client is still sending it', async () => {
     await openServer({ partialRequestMs: 60_000 });
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const startMs = performance.now();
     const writtenBytes = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
     expect(writtenBytes).toBeLessThan(256 * MIB);
@@ -154,9 +155,9 @@ describe('hostile: lines', () => {
     expect(parseErrorCode(await wire.closed)).toBe('too_large');
   });
 
-  test('an endless line that arrives byte by byte is cut off at the limit', async () => {
+  test('an endless line that arrives byte by byte is rejected when it reaches the size limit', async () => {
     await openServer({ lineBytesMax: 20_000, partialRequestMs: 60_000 });
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.setNoDelay(true);
     const oneByte = Buffer.from('"');
     let sentBytes = 0;
@@ -169,7 +170,7 @@ describe('hostile: lines', () => {
   });
 
   test('endless blank lines use no memory and starve no other client', async () => {
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const flooding = flood(wire, Buffer.alloc(65_536, '\n'), 64 * MIB);
     expect(await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n')).toEqual(['{"status":"not_found"}']);
     wire.socket.destroy();
@@ -217,7 +218,7 @@ describe('hostile: lines', () => {
     );
     await Promise.all(
       noise.map(async (bytes) => {
-        const wire = await openWire(server.port);
+        const wire = await openRawConnection(server.port);
         wire.socket.end(bytes);
         await wire.closed;
       }),
@@ -235,7 +236,7 @@ describe('hostile: lines', () => {
     });
     await Promise.all(
       corruptLines.map(async (bytes) => {
-        const wire = await openWire(server.port);
+        const wire = await openRawConnection(server.port);
         wire.socket.end(Buffer.concat([bytes, Buffer.from('\n')]));
         const response = await wire.closed;
         for (const reply of response.split('\n').slice(0, -1)) expect(() => JSON.parse(reply) as unknown).not.toThrow();
@@ -246,7 +247,7 @@ describe('hostile: lines', () => {
   });
 });
 
-describe('hostile: other protocols', () => {
+describe('hostile clients: other protocols', () => {
   test.each(['POST', 'GET', 'OPTIONS'])('an HTTP %s with a command in its body does not execute it', async (method) => {
     const response = await sendAndReadAll(
       server.port,
@@ -277,9 +278,9 @@ describe('hostile: other protocols', () => {
   });
 });
 
-describe('hostile: timeouts', () => {
+describe('hostile clients: timeouts', () => {
   test('a line that does not end times out after partialRequestMs', async () => {
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.write('{"Set":');
     const startMs = performance.now();
     expect(await wire.closed).toBe(
@@ -289,7 +290,7 @@ describe('hostile: timeouts', () => {
   });
 
   test('slowloris: 200 clients that trickle bytes do not extend their deadline', async () => {
-    const wires = await Promise.all(Array.from({ length: 200 }, () => openWire(server.port)));
+    const wires = await Promise.all(Array.from({ length: 200 }, () => openRawConnection(server.port)));
     const trickleTimer = setInterval(() => {
       for (const { socket } of wires) if (socket.writable) socket.write('"');
     }, 20);
@@ -304,9 +305,9 @@ describe('hostile: timeouts', () => {
     await openServer({ idleMs: 150 });
     const heldResponses: (() => void)[] = [];
     service.deliver = (send, request) => (request.kind === 'status' ? heldResponses.push(send) : send());
-    const busyWire = await openWire(server.port);
+    const busyWire = await openRawConnection(server.port);
     busyWire.socket.write('"Status"\n');
-    const idleWire = await openWire(server.port);
+    const idleWire = await openRawConnection(server.port);
     expect(await idleWire.closed).toBe('');
     await new Promise((resolve) => setTimeout(resolve, 200));
     heldResponses[0]?.();
@@ -315,7 +316,7 @@ describe('hostile: timeouts', () => {
   });
 
   test('a pause of the server thread does not count against the timeouts of clients', async () => {
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.write('"OpenSession"\n{"Get":');
     await wire.waitForLines(1);
     // Block the thread, which the server shares with this test, for twice the timeout of an incomplete line.
@@ -326,7 +327,7 @@ describe('hostile: timeouts', () => {
   });
 
   test('a client that never closes its side and keeps sending is reset after lingerMs', async () => {
-    const wire = await openWire(server.port, { allowHalfOpen: true });
+    const wire = await openRawConnection(server.port, { allowHalfOpen: true });
     wire.socket.write('{bad}\n');
     await wire.ended;
     await flood(wire, Buffer.from(SMUGGLED_SET.repeat(1_000)), 1_024 * MIB);
@@ -335,8 +336,8 @@ describe('hostile: timeouts', () => {
   });
 });
 
-describe('hostile: connections', () => {
-  test('of 2,000 connections, 1,024 are served and the rest are rejected or reset, and later connections are accepted again', async () => {
+describe('hostile clients: connections', () => {
+  test('the server accepts 1,024 of 2,000 connections and rejects or resets the rest, and accepts new ones after they close', async () => {
     const sockets: Socket[] = [];
     let connectedCount = 0;
     let closedCount = 0;
@@ -374,16 +375,16 @@ describe('hostile: connections', () => {
 
   test('a client over the connection limit gets an error, and its requests are not executed', async () => {
     await openServer({ connectionsMax: 1 });
-    const firstWire = await openWire(server.port);
+    const firstWire = await openRawConnection(server.port);
     expect(await sendAndReadAll(server.port, SMUGGLED_SET)).toContain('"code":"overloaded"');
     firstWire.socket.destroy();
     while (server.connectionCount > 0) await yieldToEventLoop();
   });
 
-  test('the server survives 200 resets in the middle of a request or before its response', async () => {
+  test('the server survives 200 connection resets in the middle of a request or before its response', async () => {
     service.deliver = (send) => setImmediate(send);
     for (let i = 0; i < 200; i++) {
-      const wire = await openWire(server.port);
+      const wire = await openRawConnection(server.port);
       wire.socket.write(i % 2 === 0 ? '{"Get":{"key"' : '{"Get":{"key":"a"}}\n'.repeat(50));
       if (i % 4 > 1) await yieldToEventLoop();
       wire.socket.resetAndDestroy();
@@ -393,7 +394,7 @@ describe('hostile: connections', () => {
   });
 });
 
-describe('hostile: pipelining', () => {
+describe('hostile clients: pipelining', () => {
   test('10,000 requests that complete out of order get their responses in order, with at most 256 in flight', async () => {
     const random = new Random(7);
     let inFlightCount = 0;
@@ -413,7 +414,7 @@ describe('hostile: pipelining', () => {
       }
     };
     for (let i = 0; i < 10_000; i++) service.data.set(`k${i}`, encodeUtf8(`v${i}`));
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const startMs = performance.now();
     wire.socket.write(Array.from({ length: 10_000 }, (_, i) => `{"Get":{"key":"k${i}"}}\n`).join(''));
     const replies = await wire.waitForLines(10_000);
@@ -428,7 +429,7 @@ describe('hostile: pipelining', () => {
   test('the server stops reading from a client that sends faster than the node responds', async () => {
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const requests = Buffer.from('{"Get":{"key":"a"}}\n'.repeat(100_000));
     wire.socket.write(requests);
     for (let i = 0; i < 32; i++) wire.socket.write(requests);
@@ -443,13 +444,14 @@ describe('hostile: pipelining', () => {
   test('the server stops reading from a client that never reads, and resets it', async () => {
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
     const beforeMib = measureLiveMemoryMib();
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.pause();
     const flooding = flood(wire, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
     while (service.requests.length === 0) await yieldToEventLoop();
     await new Promise((resolve) => setTimeout(resolve, 100));
     const requestCount = service.requests.length;
-    // Each reply has one megabyte, so the limit on unread bytes stops the reading long before 256 requests are in flight.
+    // Each reply has 1 MiB, so the server reaches its limit on unsent bytes and stops reading long before 256 requests are in
+    // flight.
     expect(requestCount).toBeLessThan(64);
     expect(measureLiveMemoryMib() - beforeMib).toBeLessThan(48);
     while (server.connectionCount > 0) await yieldToEventLoop();
@@ -461,7 +463,7 @@ describe('hostile: pipelining', () => {
   test('a client that reads slowly gets every byte, even if that takes longer than the stall timeout', async () => {
     await openServer({ writeStallMs: 500 });
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     wire.socket.on('data', () => {
       wire.socket.pause();
       setTimeout(() => wire.socket.resume(), 5);
@@ -476,7 +478,7 @@ describe('hostile: pipelining', () => {
 
   test('other connections are served during a flood on one connection', async () => {
     service.deliver = (send) => setImmediate(send);
-    const wire = await openWire(server.port);
+    const wire = await openRawConnection(server.port);
     const flooding = flood(wire, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);
     const startMs = performance.now();
     for (let i = 0; i < 20; i++) await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n');

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
 
 let cluster: Cluster;
 let port: number;
@@ -77,7 +77,7 @@ test('a serializable Get or Scan returns the same as a linearizable one', async 
   ]);
 });
 
-test('Txn runs one of its branches, and reports each step like a single request', async () => {
+test('Txn runs one of its branches, and reports the result of each operation in the same format as a standalone request', async () => {
   const txn = `{"Txn":{"if":[{"key":"a","value":null},{"key":"b","value":"1"}],
     "then":[{"Set":{"key":"a","value":"2","ttl_ms":60000}},{"Get":{"key":"b"}},{"Delete":{"key":"b"}}],
     "else":[{"Get":{"key":"a"}},{"Get":{"key":"b"}}]}}`;
@@ -87,11 +87,11 @@ test('Txn runs one of its branches, and reports each step like a single request'
     { ...ok, succeeded: false, results: [{ status: 'ok', data: '2' }, { status: 'not_found' }] },
   ]);
   const duplicateKeyTxn = '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
-  const message = 'Cannot write: the store says duplicateKey';
+  const message = 'Cannot write: the store rejected the request (duplicateKey)';
   expect(await sendRequests(duplicateKeyTxn)).toEqual([{ status: 'error', code: 'bad_request', message }]);
 });
 
-test('Txn works in base64 and in a session', async () => {
+test('Txn accepts base64, and is applied only once when it is retried in a session', async () => {
   const [sessionResponse] = await sendRequests('"OpenSession"');
   const session = `{"id":${Object(sessionResponse).session},"seq":1,"acked_below":1}`;
   const txn = `{"Txn":{"then":[{"Set":{"key":"/w==","value":"AA=="}}],"session":${session},"encoding":"base64"}}`;
@@ -100,7 +100,7 @@ test('Txn works in base64 and in a session', async () => {
   expect(second).toEqual(first);
 });
 
-test('Lock admits one holder, who renews and releases the lock with a token, and the JS API sees the same lock', async () => {
+test('Lock has one holder at a time, is renewed and released with a token, and also excludes clients of the JS API', async () => {
   const lock = { name: 'job', ttl_ms: 60_000 };
   const [lockResponse, rejection] = await sendRequests({ Lock: lock }, { Lock: lock });
   const { token } = Object(lockResponse);
@@ -125,7 +125,7 @@ test('Lock admits one holder, who renews and releases the lock with a token, and
 
 test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
   const client = cluster.client();
-  const wire = await openWire(port, { allowHalfOpen: true });
+  const wire = await openRawConnection(port, { allowHalfOpen: true });
   wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
   const [, startLine = ''] = await wire.waitForLines(2);
   const { revision } = JSON.parse(startLine);
@@ -145,7 +145,7 @@ test('Watch sends one line per change, even after a half-close, and starts at th
   expect(resumedLines.slice(1)).toEqual(lines.slice(1));
 });
 
-test('Watch ends with an error if the store never had the start revision', async () => {
+test('Watch ends with an error if its start revision is in the future', async () => {
   const response = await sendAndReadAll(port, '{"Watch":{"prefix":"w/","after":99999}}\n');
   expect(response).toContain('"code":"unavailable","message":"Cannot watch: the newest revision is');
 });
@@ -157,7 +157,7 @@ test('Watch ends with an error if its next revision was compacted', async () => 
   expect(response).toContain('"code":"unavailable","message":"Cannot watch: history before revision');
 });
 
-test('Watch fetches no more than its client reads, and disconnects a client that reads nothing', async () => {
+test('Watch fetches changes only as fast as its client reads them, and disconnects a client that reads nothing', async () => {
   const service = new FakeService();
   const value = new Uint8Array(2 ** 20).fill(0x61);
   const keyValue = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
@@ -168,7 +168,7 @@ test('Watch fetches no more than its client reads, and disconnects a client that
   });
   const limits = { writeStallMs: 200, lingerMs: 100 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
-  const wire = await openWire(server.port);
+  const wire = await openRawConnection(server.port);
   wire.socket.pause();
   wire.socket.write('{"Watch":{"prefix":""}}\n');
   await expect.poll(() => service.watchPollCount).toBeGreaterThan(2);
@@ -180,7 +180,7 @@ test('Watch fetches no more than its client reads, and disconnects a client that
   await server.close();
 });
 
-test('Watch ends when its client is gone, even if nothing changes', async () => {
+test('Watch ends when its client disconnects, even if no key changes', async () => {
   const service = new FakeService();
   const limits = { writeStallMs: 40 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });

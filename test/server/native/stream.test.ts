@@ -1,4 +1,4 @@
-/** Tests the native protocol's stream with clients that are broken, slow or malicious. */
+/** Tests the gRPC stream of the native protocol, which our own client uses, with clients that are buggy, slow or malicious. */
 import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
@@ -29,7 +29,7 @@ async function waitUntil(condition: () => boolean): Promise<void> {
   while (!condition()) await yieldToEventLoop();
 }
 
-/** The client's end of a connection and its calls. */
+/** The client's end of an HTTP/2 connection, on which a test starts gRPC calls. */
 class TestConnection {
   readonly socket: Socket;
   readonly #http2: Http2Connection;
@@ -139,7 +139,7 @@ describe('a call is rejected without executing any of its requests', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('if its connection already has a native call', async () => {
+  test('if its connection already has an open call of the native protocol', async () => {
     const connection = await startServerAndConnect();
     const first = connection.startCall('test').sendRequest({ kind: 'ready' });
     const second = connection.startCall('test').sendRequest(PUT);
@@ -150,17 +150,17 @@ describe('a call is rejected without executing any of its requests', () => {
   });
 });
 
-describe('a call ends, and its further input is ignored,', () => {
+describe('the server ends a call and ignores its further input', () => {
   // A gRPC prefix that announces 20,000 bytes, followed by 5,000 items of 4 bytes each.
   const tooManyItems = Buffer.concat([Buffer.of(0, 0, 0, 0x4e, 0x20), Buffer.from('0a022200'.repeat(5_000), 'hex')]);
 
   test.each<[string, Uint8Array]>([
-    ['for bytes that are not Protobuf', frameMessage(0xff, 0xff, 0xff)],
-    ['for an item without a kind', frameMessage(0x0a, 0)],
-    ['for a request without a kind', frameMessage(0x0a, 4, 0x12, 2, 0x12, 0)],
-    ['for a message of 4 GiB', Uint8Array.of(0, 0xff, 0xff, 0xff, 0xff)],
-    ['for a compressed message', Uint8Array.of(1, 0, 0, 0, 1, 0)],
-    ['for too many items in a message', tooManyItems],
+    ['if a message is not valid Protobuf', frameMessage(0xff, 0xff, 0xff)],
+    ['if an item of a message has no kind', frameMessage(0x0a, 0)],
+    ['if a request has no kind', frameMessage(0x0a, 4, 0x12, 2, 0x12, 0)],
+    ['if a message announces a length of 4 GiB', Uint8Array.of(0, 0xff, 0xff, 0xff, 0xff)],
+    ['if a message is compressed', Uint8Array.of(1, 0, 0, 0, 1, 0)],
+    ['if a message has too many items', tooManyItems],
   ])('%s', async (_name, bytes) => {
     const call = (await startServerAndConnect()).startCall('test');
     call.stream.write(bytes);
@@ -202,8 +202,8 @@ describe('a call ends, and its further input is ignored,', () => {
   });
 });
 
-describe('the server bounds the memory of a client that sends', () => {
-  test('requests that get no response', async () => {
+describe('the server bounds the memory that it uses for a client', () => {
+  test('whose requests the node has not answered yet', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
@@ -216,7 +216,7 @@ describe('the server bounds the memory of a client that sends', () => {
     await waitUntil(() => call.receivedItems.length === 500);
   });
 
-  test('a message that cannot be read to its end until earlier requests complete', async () => {
+  test('whose large messages must wait for earlier requests, and does not time them out', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 1 })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
@@ -224,7 +224,8 @@ describe('the server bounds the memory of a client that sends', () => {
     const largePut = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.sendRequest(largePut);
     await waitUntil(() => heldResponses.length === 1);
-    // The wait for the server is longer than the timeout of an incomplete message, and must not end the call.
+    // The server stops reading for longer than the timeout for an incomplete message. That is not the client's fault, so the call
+    // must stay open.
     await waitForServerClock(400);
     service.deliver = (send) => send();
     heldResponses[0]?.();
@@ -232,7 +233,7 @@ describe('the server bounds the memory of a client that sends', () => {
     expect(call.receivedItems).toHaveLength(6);
   });
 
-  test('requests whose responses it does not read', async () => {
+  test('that does not read its responses', async () => {
     const connection = await startServerAndConnect({ writeStallMs: 100 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
     const call = connection.startCall('test').sendRequest(createGetRequest('k'), 500);
@@ -243,7 +244,7 @@ describe('the server bounds the memory of a client that sends', () => {
     expect(call.receivedItems.length).toBeLessThan(40);
   });
 
-  test('more messages than fit into the read buffer', async () => {
+  test('that sends more messages than fit into the read buffer', async () => {
     const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall('test');
     service.deliver = () => undefined;
     for (let i = 0; i < 200; i++) call.sendRequest({ kind: 'ready' });
@@ -254,7 +255,7 @@ describe('the server bounds the memory of a client that sends', () => {
 });
 
 describe('a client that reads slowly', () => {
-  test('receives each change of its 1,200 watches once and in order when it resumes', async () => {
+  test('receives each change of its 1,200 watches once and in order when it resumes reading', async () => {
     const connection = await startServerAndConnect();
     const call = connection.startCall('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);
