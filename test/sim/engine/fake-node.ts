@@ -33,7 +33,7 @@ export class FakeNode {
   isQuiesced = false;
   /** The votes that the node has granted and that no checker has observed yet. */
   sentVotes: SentVote[] = [];
-  /** The term at which the snapshot ends, if it differs from that of the entry in the log. */
+  /** Overrides the term of the last entry that the snapshot covers. By default, that term is taken from `entries`. */
   baseTerm: Term | undefined;
   /** The whole log, including the entries that a snapshot has replaced. */
   entries: FakeEntry[] = [];

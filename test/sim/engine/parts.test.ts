@@ -69,7 +69,7 @@ describe('NodeClock', () => {
     expect(clock.read(210)).toBeCloseTo(122);
   });
 
-  test('converts a deadline on its own clock to true time and back', () => {
+  test('converts a deadline from the local time of the node to global simulation time and back', () => {
     const random = new Random(3);
     const clock = new NodeClock();
     for (let i = 0; i < 1000; i++) {
@@ -82,7 +82,7 @@ describe('NodeClock', () => {
 });
 
 describe('Network', () => {
-  test('keeps the order of a link that does not reorder', () => {
+  test('delivers frames in order if reordering is disabled', () => {
     const net = createNetwork({ jitterMs: 50 });
     let lastArrivalMs = 0;
     for (let i = 0; i < 200; i++) {
@@ -101,7 +101,7 @@ describe('Network', () => {
     expect(countArrivals(HEARTBEAT)).toBeGreaterThan(700);
   });
 
-  test('duplicates only the repeatable messages of a mixed frame', () => {
+  test('duplicates only the Raft message of a frame that also contains a forwarded request', () => {
     const net = createNetwork({ duplicateChance: 1 });
     const mixed = ENVELOPES_CODEC.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
@@ -111,7 +111,7 @@ describe('Network', () => {
     expect(arrivals.map(({ bytes }) => bytes)).toEqual([mixed, HEARTBEAT]);
   });
 
-  test('keeps a link cut until every cut has ended, and drops its frames in flight', () => {
+  test('keeps a link down until each cut() has a matching restore(), and drops the frames in flight', () => {
     const net = createNetwork({});
     const { frameNumber } = net.send(1, 2, HEARTBEAT, 0);
     net.cut(1, 2);
@@ -133,7 +133,7 @@ describe('Network', () => {
     expect(net.recordArrival(1, 2, frameAfterReset)).toBe(true);
   });
 
-  test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
+  test('delays frames while a link is clogged, and drops those that exceed its capacity', () => {
     const net = createNetwork({ framesMax: 3 });
     net.delayUntil(1, 2, 500);
     const arrivalsByFrame = Array.from({ length: 5 }, () => net.send(1, 2, HEARTBEAT, 0).arrivals);
@@ -143,7 +143,7 @@ describe('Network', () => {
 });
 
 describe('generatePartition()', () => {
-  test.each(PARTITIONS)('%s cuts some links, but not all', (kind) => {
+  test.each(PARTITIONS)('the partition kind %s cuts some links, but not all', (kind) => {
     for (let seed = 0; seed < 50; seed++) {
       const pairs = generatePartition(kind, NODES, 3, new Random(seed));
       expect(pairs.length).toBeGreaterThan(0);
@@ -162,7 +162,7 @@ describe('generatePartition()', () => {
     expect(cutPairs.size).toBe(8);
   });
 
-  test('a ring gives every node a different majority', () => {
+  test('a ring lets each node reach a different majority', () => {
     const cutPairs = new Set(generatePartition('ring', NODES, 3, new Random(1)).map(String));
     const reachableGroups = NODES.map((from) => NODES.filter((to) => to === from || !cutPairs.has(`${from},${to}`)));
     for (const group of reachableGroups) expect(group.length).toBe(3);
@@ -171,7 +171,7 @@ describe('generatePartition()', () => {
 });
 
 describe('flipBit()', () => {
-  test('causes damage that the log always detects', () => {
+  test('causes corruption that the WAL always detects', () => {
     for (let seed = 0; seed < 200; seed++) {
       const fs = new CrashFileSystem();
       fs.makeDirectory('data/wal');

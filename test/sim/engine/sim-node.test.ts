@@ -1,4 +1,4 @@
-/** Tests a single simulated node, with the results of its calls and the effects of disk faults. */
+/** Tests a single simulated node: the results that it returns to the scheduler, and how it reacts to disk faults. */
 import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -35,7 +35,7 @@ const PLAN: SimNodeSettings = {
 
 type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
 
-/** A node together with its clock. */
+/** Drives a simulated node in place of the scheduler, and keeps its clock. */
 class NodeDriver {
   readonly #node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   readonly #plan: SimNodeSettings;
@@ -103,7 +103,7 @@ function extractFirstValue({ replies }: UpResult): string {
 }
 
 describe('SimNode', () => {
-  test('responds to requests in its turns, and reports the appended entries', () => {
+  test('responds to a request in the turn that receives it, and reports the appended entries', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     const writeResult = expectUp(driver.runTurn([createPutRequest('a', '1')]));
@@ -139,14 +139,14 @@ describe('SimNode', () => {
     );
   });
 
-  test('is empty after a wipe', () => {
+  test('has an empty log after its disk is wiped', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     driver.call({ kind: 'wipe' });
     expect(expectUp(driver.start()).observation.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
-  test('goes down in the call during which the power is cut', () => {
+  test('goes down without replying if the power is cut during a sync', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     driver.setDiskState({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
@@ -180,7 +180,7 @@ describe('SimNode', () => {
     driver.startAsLeader();
   });
 
-  test('reports how long a slow disk blocked it', () => {
+  test('reports how long a slow disk blocked the node', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     expect(expectUp(driver.runTurn([createPutRequest('a', '1')])).diskMs).toBe(0);
@@ -241,7 +241,7 @@ const HELLO = {
   receiverMembershipIndex: 0,
 } as const;
 
-/** Creates a turn in which n2 asks for a vote. */
+/** Creates the input for one turn of the node: a frame from n2 with `precedingEnvelopes`, followed by a vote request. */
 function createVoteTurn(term: number, precedingEnvelopes: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', isPreVote: false, from: 2, to: 1, term, last } };
@@ -268,7 +268,8 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
     nowMs: 0,
     clockRate: 1,
   });
-  // The node ignores Raft messages until the handshake is complete. For that, n2 must echo the run id from the node's hello.
+  // The node ignores Raft messages until the handshake is complete. To complete it, n2 must echo the id from the node's hello
+  // that identifies the node's current process.
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
   const sentFrames = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
   const [firstEnvelope] = sentFrames.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));

@@ -1,4 +1,4 @@
-/** Tests that a node with a slow disk sends its output only when the sync is done, if at all. */
+/** Tests that a node with a slow disk sends no frames or replies before its sync is done. */
 import { describe, expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
@@ -25,7 +25,10 @@ const OBSERVER: SchedulerObserver = {
   onRequestLost: ignore,
 };
 
-/** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `syncMs`. */
+/**
+ * A fake host for two nodes. When node 1 gets a request, its disk blocks it for `syncMs`. It then replies, and sends a frame to
+ * node 2.
+ */
 class SlowHost implements NodeHost {
   /** When frames arrived at node 2, on that node's clock. */
   readonly arrivalTimesMs: number[] = [];

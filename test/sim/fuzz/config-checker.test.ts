@@ -1,4 +1,4 @@
-/** Tests that the checker accepts valid sequences of configurations, and detects each kind of invalid one. */
+/** Tests that the checker accepts valid sequences of cluster configurations, and detects each kind of invalid sequence. */
 import { describe, test } from 'vitest';
 import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
@@ -66,7 +66,7 @@ describe('configuration safety', () => {
     }
   });
 
-  test('detects committing an entry that only one side of a joint configuration has', () => {
+  test('detects a commit that only the outgoing voters of a joint configuration have acknowledged', () => {
     const cluster = createCluster();
     const leader = cluster.node(1);
     appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
@@ -76,7 +76,7 @@ describe('configuration safety', () => {
     expectViolation('committed is durable', () => cluster.observe(1));
   });
 
-  test('accepts an entry that only the new voters have after a joint configuration, even if the leader failed in that turn', () => {
+  test('accepts a commit by only the new voters if the leader left the joint configuration and failed in the same turn', () => {
     const cluster = createCluster();
     const leader = cluster.node(1);
     appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
@@ -85,8 +85,8 @@ describe('configuration safety', () => {
     leader.append(1, 'x');
     cluster.observe(1);
     replicateTo(cluster, 4);
-    // In one turn, the leader commits the joint configuration, appends the final configuration, and loses its disk. The checker
-    // therefore never observes it as the leader of the final configuration.
+    // Between two observations, the leader commits the joint configuration, appends the final configuration, and steps down
+    // because its disk fails. The checker therefore never observes it as the leader of the final configuration.
     leader.commitUpTo(leader.entries.length);
     appendConfig(leader, createConfig([1, 4, 5]));
     leader.role = 'follower';
@@ -107,7 +107,7 @@ describe('configuration safety', () => {
     expectViolation('configuration safety', () => cluster.observe(1));
   });
 
-  test('detects voters that differ from those of the preceding joint configuration', () => {
+  test('detects a final configuration whose voters are not the incoming voters of the joint configuration', () => {
     const cluster = createCluster();
     const leader = cluster.node(1);
     appendConfig(leader, createConfig([1, 2, 4], [1, 2, 3]));

@@ -1,12 +1,15 @@
-/** Replays all seeds of the corpus. The correct store must show no violation, and every mutant must still be caught. */
+/**
+ * Replays all seeds of the fuzzer's regression corpus. The unmodified code must violate no invariant, and every mutant (a
+ * deliberately injected bug) must still be caught.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
 /**
- * When the code changes, a seed may produce a different run and miss its mutant. The test then tries this many of the following
- * seeds.
+ * When the code changes, a seed may produce a different run that no longer catches its mutant. The test then tries this many
+ * consecutive seeds after it.
  */
 const FOLLOWING_SEED_COUNT = 12;
 /** A seed takes at most a second on an idle machine, but longer on a busy one. */

@@ -1,6 +1,6 @@
 /**
- * Replays one seed of the corpus for nearly every past failure, to check that it stays fixed. corpus.long.test.ts replays the
- * other seeds.
+ * Checks that the bugs that the fuzzer once found stay fixed. This file replays one seed of the regression corpus for each bug,
+ * unless that seed is slow. corpus.long.test.ts replays all seeds.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

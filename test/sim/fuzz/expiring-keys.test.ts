@@ -1,4 +1,4 @@
-/** Tests the check of keys with a time to live, against a fake store that expires them when the test chooses. */
+/** Tests the checker that detects keys that expire before their TTL. It runs against a fake store that expires keys too early. */
 import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
@@ -11,7 +11,7 @@ import { expectViolation } from './fake-cluster.ts';
 /**
  * Runs for ten simulated minutes, and returns the number of requests of each kind.
  *
- * @param ttlFraction the fraction of its time to live for which the store keeps a key
+ * @param ttlFraction the store expires each key after this fraction of the key's TTL
  */
 function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
   const expiryMsByKey = new Map<string, number>();

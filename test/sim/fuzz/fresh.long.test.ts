@@ -5,8 +5,8 @@ import { replayEntry } from '../../support/corpus.ts';
 
 const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
 
-/** Whether this seed's run of the Raft core changes its members continuously. */
-function hasMemberTurnover(seed: number): boolean {
+/** Whether the fault plan of this seed changes the membership continuously. */
+function hasMemberChurn(seed: number): boolean {
   return generateCorePlan(seed).faults.some(({ kind }) => kind === 'member churn');
 }
 
@@ -28,7 +28,7 @@ test.each([
 );
 
 test(`finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`, { timeout: 240_000 }, () => {
-  const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberTurnover);
+  const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
 });

@@ -9,7 +9,7 @@ import { FakeCluster, expectViolation } from './fake-cluster.ts';
 const POWER_CUT = { cause: 'powerCut', reason: 'the power was cut' } as const;
 
 /** Makes n1 believe that n2 has its whole log. */
-function setFullMatch(cluster: FakeCluster): void {
+function acknowledgeWholeLog(cluster: FakeCluster): void {
   cluster.node(1).peers = [{ id: 2, mode: 'replicate', match: cluster.node(1).entries.length, next: 9 }];
 }
 
@@ -89,7 +89,7 @@ describe('one vote per term', () => {
     expectViolation('one vote per term', () => cluster.observe(2));
   });
 
-  test('lets a candidate lose its own vote on a full disk if it has sent no request yet', () => {
+  test('lets a candidate forget its vote for itself if its disk was full and it has sent no vote request', () => {
     const cluster = new FakeCluster();
     Object.assign(cluster.node(2), { term: 3, vote: 2, role: 'candidate', storage: 'full' });
     cluster.observe();
@@ -120,10 +120,10 @@ describe('durable before reply', () => {
 
   test("requires acknowledged entries to be on the follower's disk", () => {
     const cluster = new FakeCluster().elect('ab');
-    setFullMatch(cluster);
+    acknowledgeWholeLog(cluster);
     cluster.observe();
     cluster.node(1).append(1, 'c');
-    setFullMatch(cluster);
+    acknowledgeWholeLog(cluster);
     expectViolation('durable before reply', () => cluster.observe(1));
   });
 
@@ -136,16 +136,16 @@ describe('durable before reply', () => {
     cluster.node(3).voteFor(2, 1);
     cluster.observe(3);
     cluster.node(1).becomeLeader(2).append(2, 'a');
-    setFullMatch(cluster);
+    acknowledgeWholeLog(cluster);
     expectViolation('durable before reply', () => cluster.observe(1));
   });
 
-  test('accepts an acknowledgement of an entry that the follower has lost since then, or that it may have stored just before a crash', () => {
+  test('accepts an acknowledgement if the follower truncated the entry later, or may have stored it just before a crash', () => {
     const cluster = new FakeCluster().elect('ab');
     cluster.node(2).voteFor(2, 2);
     cluster.node(2).entries.pop();
     cluster.observe(2);
-    setFullMatch(cluster);
+    acknowledgeWholeLog(cluster);
     cluster.observe(1);
     cluster.crash(3, true);
     cluster.node(1).append(1, 'c');
@@ -186,7 +186,7 @@ describe('log matching', () => {
     expectViolation('log matching', () => cluster.observe(3));
   });
 
-  test('accepts the same index in another term', () => {
+  test('accepts different entries at the same index if their terms differ', () => {
     const cluster = new FakeCluster().elect('');
     cluster.node(1).append(1, 'ab');
     cluster.observe(1);
@@ -229,7 +229,7 @@ describe('log matching', () => {
     cluster.observe(3, 3);
   });
 
-  test('detects a log that begins after a position that no log ever had', () => {
+  test('detects a snapshot whose last index and term never appeared in any log', () => {
     const cluster = new FakeCluster();
     cluster.node(3).append(1, 'wx');
     cluster.node(3).term = 1;
@@ -253,7 +253,7 @@ describe('leader completeness', () => {
     expectViolation('leader completeness', () => cluster.observe(5));
   });
 
-  test('accepts a late leader of an earlier term that lacks entries committed in a later term', () => {
+  test('accepts a leader that wins an old term through delayed votes, and lacks entries committed in a later term', () => {
     const cluster = new FakeCluster(5);
     // n5 campaigns in term 1 and gets the votes of n3 and n4, which it receives much later.
     cluster.node(3).voteFor(1, 5);
@@ -285,7 +285,7 @@ describe('equal states', () => {
     expectViolation('equal states', () => cluster.observe(2));
   });
 
-  test('detects a state that changes without an entry', () => {
+  test('detects a state that changes although no entry was applied', () => {
     const cluster = new FakeCluster().elect('ab').commit();
     cluster.node(2).stateHash = 'bad';
     expectViolation('equal states', () => cluster.observe(2));
@@ -293,7 +293,7 @@ describe('equal states', () => {
 });
 
 describe('committed is durable', () => {
-  test('detects a leader that counts a replica of an entry before it is durable', () => {
+  test('detects a leader that counts a follower toward the quorum before the entry is durable there', () => {
     const cluster = new FakeCluster();
     cluster.node(2).voteFor(1, 1);
     cluster.observe();
@@ -328,7 +328,7 @@ describe('committed is durable', () => {
     expectViolation('committed is durable', () => cluster.observe(2));
   });
 
-  test('lets a node lack a committed entry only while it abstains', () => {
+  test('lets a node lack a committed entry only while it abstains from voting', () => {
     const cluster = new FakeCluster().elect('ab').commit();
     for (const id of [2, 3]) {
       cluster.crash(id);
@@ -384,7 +384,7 @@ describe('committed is immutable', () => {
     expectViolation('committed is immutable', () => cluster.observe(3));
   });
 
-  test('detects a snapshot of different entries', () => {
+  test('detects a snapshot that covers entries other than the committed ones', () => {
     const cluster = new FakeCluster().elect('ab');
     cluster.node(2).entries = [...cluster.node(2).entries.slice(0, 1), { term: 2, letter: 'x' }];
     cluster.node(2).term = 2;
@@ -424,14 +424,14 @@ describe('index order', () => {
     ['commit', { commit: 9 }],
     ['durable', { durable: 9 }],
     ['term', { term: 0 }],
-  ] as const)('detects %s out of order', (_, overrides) => {
+  ] as const)('detects a value of `%s` that is inconsistent with the rest of the state', (_, overrides) => {
     const cluster = new FakeCluster().elect('ab');
     cluster.node(3).commitUpTo(2);
     Object.assign(cluster.node(3), overrides);
     expectViolation('index order', () => cluster.observe(3));
   });
 
-  test('lets the log begin after a snapshot that is not yet saved because the disk is full, if the durable index does not advance', () => {
+  test('accepts a log that begins after an unsaved snapshot only if the disk is full and the durable index does not advance', () => {
     expect(() => observeCompacted({ storage: 'full', durable: 2 }, 2)).not.toThrow();
     expect(() => observeCompacted({ storage: 'full', durable: 1 })).not.toThrow();
     expectViolation('index order', () => observeCompacted({ storage: 'full', durable: 2 }));
@@ -468,19 +468,22 @@ describe('monotonic state', () => {
   test.each([
     ['full', undefined],
     ['ok', 'monotonic state'],
-  ] as const)('lets a crash lose the term only if the disk was full: disk %s', (storage, violatedInvariant) => {
-    const cluster = new FakeCluster().elect('ab').commit();
-    const previousTerm = cluster.node(2).term;
-    cluster.node(2).storage = storage;
-    cluster.node(2).voteFor(previousTerm + 1, 0);
-    cluster.observe(2);
-    cluster.crash(2);
-    cluster.start(2);
-    cluster.node(2).storage = 'ok';
-    cluster.node(2).voteFor(previousTerm, 1);
-    if (violatedInvariant === undefined) cluster.observe(2);
-    else expectViolation(violatedInvariant, () => cluster.observe(2));
-  });
+  ] as const)(
+    'lets a node forget its term in a crash only if its disk was full (storage: %s)',
+    (storage, violatedInvariant) => {
+      const cluster = new FakeCluster().elect('ab').commit();
+      const previousTerm = cluster.node(2).term;
+      cluster.node(2).storage = storage;
+      cluster.node(2).voteFor(previousTerm + 1, 0);
+      cluster.observe(2);
+      cluster.crash(2);
+      cluster.start(2);
+      cluster.node(2).storage = 'ok';
+      cluster.node(2).voteFor(previousTerm, 1);
+      if (violatedInvariant === undefined) cluster.observe(2);
+      else expectViolation(violatedInvariant, () => cluster.observe(2));
+    },
+  );
 });
 
 describe('the invariant "assertion"', () => {

@@ -1,4 +1,7 @@
-/** Tests the leader checker, which detects unexpired leases from earlier terms, and leaders whose disks are too slow. */
+/**
+ * Tests the leader checker. It detects a leader lease that outlasts the next election, and a leader that does not step down
+ * although its disk is too slow.
+ */
 import { describe, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
@@ -36,7 +39,7 @@ function createLeader(
   return scheduledNode;
 }
 
-describe('a lease of an earlier term', () => {
+describe('a leader lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const winner = createLeader(2, 5);
@@ -56,7 +59,7 @@ describe('a lease of an earlier term', () => {
     new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [oldLeader], 2000);
   });
 
-  test('is checked only once for each election, and a lease of a later term is ignored', () => {
+  test('is checked only once per election, and only against leaders of later terms', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 6, 9000)], 0);
     checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 4, 9000)], 0);
@@ -71,7 +74,8 @@ describe('a disk that is too slow for a leader', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const node = createLeader(1, 3, 0, voters);
     node.syncMs = syncMs;
-    // A slow write is allowed in the turn in which the node wins, because only that write tells the node that its disk is slow.
+    // A slow write is allowed in the turn in which the node wins the election, because the node cannot know before that write
+    // that its disk is slow.
     checker.checkNode(node, slowTurn, [node], 0);
     return () => checker.checkNode(node, turn, [node], 10);
   }

@@ -1,5 +1,6 @@
 /**
- * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
+ * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried command gets the
+ * same response as the first attempt.
  */
 import { createGetReply, createGetRequest, createUnmetReply, createPutReply } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
@@ -83,7 +84,7 @@ describe('the invariant "exactly once"', () => {
     );
   });
 
-  test('accepts a snapshot that ends at the index of a write', () => {
+  test('accepts a compaction response that reports the same index as a write', () => {
     const compact: Request = { kind: 'compact' };
     expect(() =>
       createChecker([createSetRequest(), createPutReply(5)], [compact, { kind: 'ok', index: 5 }]),

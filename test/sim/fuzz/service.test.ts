@@ -1,4 +1,4 @@
-/** Tests the checks for bounded traffic and for gaps between acknowledged writes. */
+/** Tests the checkers that limit the number of messages between nodes, and the time between acknowledged writes. */
 import { describe, test } from 'vitest';
 import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/availability.ts';
 import { expectViolation } from './fake-cluster.ts';
@@ -11,8 +11,8 @@ function createMeter(messageCount: number, appendedCount = 30): TrafficMeter {
 }
 
 describe('bounded traffic', () => {
-  test('accepts necessary messages, rejects a flood, and allows more for more time or work', () => {
-    // 30 entries need 4 messages each, and 3 heartbeat rounds need 4 each. The limit is ten times the sum of 132.
+  test('accepts the necessary messages, rejects a flood, and raises the limit with elapsed time and appended entries', () => {
+    // 30 entries and 3 heartbeat rounds need 4 messages each, which makes 132. The limit is ten times that number.
     createMeter(1320).check(100);
     expectViolation('bounded traffic', () => createMeter(1321).check(100));
     createMeter(2000).check(2000);
@@ -37,7 +37,7 @@ describe('bounded traffic', () => {
     meter.check(1050);
   });
 
-  test('does not count the log with which a node starts', () => {
+  test('does not raise the limit for the entries that a node recovers from its disk at startup', () => {
     const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
     meter.reset(0);
     meter.recordStart(2);

@@ -46,14 +46,14 @@ function createFailingSystem(
   };
 }
 
-function shrinkScript(
+function shrinkAndListFaults(
   neededFaults: readonly number[],
   otherFaults?: readonly number[],
   runsMax = 1000,
 ): readonly number[] {
   const run = createFailingSystem(neededFaults, otherFaults);
   const { failure } = run({ seed: 1 });
-  if (failure === undefined) throw new Error('Expected the whole script to fail');
+  if (failure === undefined) throw new Error('Expected the run with all faults to fail');
   const shrinkResult = shrink(run, { seed: 1 }, failure, runsMax);
   const replay = run({ seed: 1, omit: new Set(shrinkResult.omit) });
   expect(replay.failure, 'a replay without the omitted faults fails in the same way').toEqual(shrinkResult.failure);
@@ -61,23 +61,23 @@ function shrinkScript(
 }
 
 describe('shrink()', () => {
-  it('finds a single cause, and several that are far apart', () => {
-    expect(shrinkScript([17])).toEqual([17]);
-    expect(shrinkScript([0, 20, 39])).toEqual([0, 20, 39]);
+  it('finds the faults that cause the failure, whether there is one or several that are far apart', () => {
+    expect(shrinkAndListFaults([17])).toEqual([17]);
+    expect(shrinkAndListFaults([0, 20, 39])).toEqual([0, 20, 39]);
   });
 
-  it('returns an empty script when no fault is needed', () => {
-    expect(shrinkScript([])).toEqual([]);
+  it('returns no faults if the failure needs none', () => {
+    expect(shrinkAndListFaults([])).toEqual([]);
   });
 
   it('does not switch to a different violation', () => {
-    expect(shrinkScript([3, 30], [5])).toEqual([3, 30]);
+    expect(shrinkAndListFaults([3, 30], [5])).toEqual([3, 30]);
   });
 
   it('returns the best result so far when it reaches the limit on runs', () => {
     const run = createFailingSystem([3, 30]);
     const { failure } = run({ seed: 1 });
-    if (failure === undefined) throw new Error('Expected the whole script to fail');
+    if (failure === undefined) throw new Error('Expected the run with all faults to fail');
     const shrinkResult = shrink(run, { seed: 1 }, failure, 3);
     expect(shrinkResult.runCount).toBe(3);
     expect(shrinkResult.failure.script.length).toBeGreaterThan(2);

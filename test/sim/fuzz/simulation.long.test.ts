@@ -1,4 +1,4 @@
-/** Tests simulated runs of whole nodes. Most seeds are in the corpus. */
+/** Tests the simulator that runs complete nodes, not only their Raft cores. The corpus tests run many more seeds. */
 import { describe, expect, test } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
@@ -38,14 +38,14 @@ describe('a run', () => {
 });
 
 describe('a run detects nodes that', () => {
-  test.each(['truncates-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
+  test.each(['truncates-on-every-append', 'commits-one-short'])('have the injected bug %s', (broken) => {
     const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
       (seed) => createSeedRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
     );
     expect(hasFailed).toBe(true);
   });
 
-  test('break a rule, and reports the faults that led to the violation', () => {
+  test('have an injected bug, and reports the faults that led to the violation', () => {
     const { failure } = createSeedRunner('full')({ seed: 1, broken: 'commits-one-short' }, mutantRegistry);
     expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);

@@ -1,6 +1,6 @@
 /**
- * Tests the simulated clients against an in-memory store that responds, rejects, loses data or returns wrong results as each test
- * chooses.
+ * Tests the simulated clients against an in-memory store. Each test decides whether the store responds correctly, rejects
+ * requests, loses data or returns wrong results.
  */
 import { decodeCommand } from '../../../src/kv/command-codec.ts';
 import {
@@ -104,19 +104,23 @@ class Harness {
     });
   }
 
-  tick(canBegin = true): void {
-    this.workload.tick([1, 2, 3], canBegin);
+  tick(canStartOperations = true): void {
+    this.workload.tick([1, 2, 3], canStartOperations);
   }
 
   /** Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response. */
-  run(ms: number, respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined, canBegin = true): void {
+  run(
+    ms: number,
+    respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined,
+    canStartOperations = true,
+  ): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
       for (const pendingRequest of this.pendingRequests.splice(0)) {
         const reply = respond(pendingRequest);
         if (reply !== undefined) pendingRequest.done(reply);
       }
-      this.tick(canBegin);
+      this.tick(canStartOperations);
     }
   }
 
@@ -143,7 +147,10 @@ function getKind(request: Request): string {
   return content?.kind === 'put' && content.onlyIf !== undefined ? 'cas' : (content ?? request).kind;
 }
 
-/** Returns a handler that randomly responds to a request, rejects it, loses it or ignores it, with or without executing it. */
+/**
+ * Returns a handler that randomly answers a request, rejects it, reports it as lost or ignores it. A lost or ignored request may
+ * still be executed.
+ */
 function createUnreliableHandler(
   store: FakeStore,
   random: Random,
@@ -282,7 +289,7 @@ describe('Workload', () => {
     expect(harness.sentRequests[firstRejectedIndex + 1]?.node).toBe(3);
   });
 
-  test('continues as a new process after an operation with an unknown outcome', () => {
+  test('gives a client a new process id in the history after an operation with an unknown outcome, as Jepsen does', () => {
     const harness = new Harness({ clientCount: 1 });
     harness.run(20_000, createUnreliableHandler(harness.store, new Random('mood')));
     const abandonedProcesses = new Set<number>();
@@ -293,7 +300,7 @@ describe('Workload', () => {
     expect(abandonedProcesses.size).toBeGreaterThan(3);
   });
 
-  test('times out, ignores late responses, and begins no operation while `canBegin` is false', () => {
+  test('times out, ignores late responses, and starts no operation while new operations are disabled', () => {
     const harness = new Harness({ clientCount: 1, clientTimeoutMs: 100 });
     harness.run(100, () => undefined);
     const [firstRequest] = harness.sentRequests;
@@ -375,8 +382,8 @@ describe('a faulty store is detected', () => {
   });
 });
 
-describe('histories', () => {
-  test('record a write of unknown outcome without an end time, and a scan as reads of all keys', () => {
+describe('the recorded history', () => {
+  test('has no end time for a write with an unknown outcome, and represents a scan as reads of all keys', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const { history } = harness.workload;

@@ -1,4 +1,4 @@
-/** Tests that all clocks of Node.js show simulated code the same time. */
+/** Tests that every Node.js API that reads a clock returns simulated time inside a simulation. */
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import { uptime } from 'node:os';
@@ -68,7 +68,7 @@ test.each([...Object.entries(CLOCKS), ...TEMPORAL_CLOCKS])('%s returns simulated
   expect(elapsedSeconds).toEqual([300, 300]);
 });
 
-/** Uses the marks and measures of `performance`, and returns what it observed. */
+/** Calls the mark and measure methods of `performance`, and returns their results. */
 async function markAndMeasure(name: string, ms: number): Promise<readonly unknown[]> {
   const startMark = performance.mark('start', { detail: name });
   await sleep(ms);

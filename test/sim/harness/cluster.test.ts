@@ -27,7 +27,7 @@ test('advance() lets a TTL of half an hour expire at once', async () => {
   expect(await client.getText('session')).toBeUndefined();
 });
 
-test('time stands still while a test waits for anything but a response', async () => {
+test('virtual time does not advance while a test waits for something other than a response', async () => {
   const cluster = await startCluster();
   const [ann, ben] = [cluster.client(), cluster.client()];
   const order: string[] = [];
@@ -42,7 +42,7 @@ test('time stands still while a test waits for anything but a response', async (
   expect(order).toEqual(['ben']);
 });
 
-test('has the same methods as a cluster on threads', async () => {
+test('supports the same methods as `Cluster`, which runs its nodes on threads', async () => {
   const cluster = await startCluster();
   const client = cluster.client();
   const leader = await cluster.leader();
@@ -58,7 +58,7 @@ test('has the same methods as a cluster on threads', async () => {
   expect(cluster.nodes).toHaveLength(3);
 });
 
-test('a write finds a new leader when the old one is lost while the cluster is quiescent', async () => {
+test('a write finds a new leader if the old one fails while the cluster is idle and sends no heartbeats', async () => {
   const cluster = await startCluster();
   const client = cluster.client();
   await client.set('a', '1');

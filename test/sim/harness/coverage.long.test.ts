@@ -1,4 +1,4 @@
-/** Tests that a passing simulation has tried every fault injection point, however fast the machine is. */
+/** Tests that a simulation passes only if it has tried every fault injection point, however slow the machine is. */
 import { register } from 'node:module';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -14,9 +14,9 @@ function busyWait(ms: number): void {
 }
 
 /**
- * Creates a simulation in which two workers compete for a job by writing a claim that never expires. Each worker first uses
- * `workMs` of real time. If the worker that claimed the job is killed, the job is never done. The simulation fails for that
- * reason only if `shouldCheckJob` is set.
+ * Creates a simulation in which two workers compete for a job by writing a claim that never expires. Each worker first busy-waits
+ * for `workMs` of real time. If the worker that claimed the job is killed, the job is never done. With `shouldCheckJob`, an
+ * unfinished job fails the simulation.
  */
 const createJobSimulation =
   (workMs: number, shouldCheckJob: boolean) =>
@@ -42,7 +42,7 @@ test('a simulation that runs out of time fails, and says how much time it needs'
   const error = await captureFailure({ timeoutMs: 2000 }, createJobSimulation(150, true));
   expect(error).toMatchObject({ name: 'OxideError', code: 'simulation_incomplete' });
   expect(error.message).toMatch(
-    /^No fault found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
+    /^No failure found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
   );
   const [, seconds] = /simulate\(\{ timeoutMs: (\d+)_000 \}/.exec(error.message) ?? [];
   const faultError = await captureFailure({ timeoutMs: Number(seconds) * 1000 }, createJobSimulation(0, true));
@@ -64,7 +64,7 @@ test('slow but correct code passes if it has no fault injection points', async (
   expect(runs).toBe(1);
 });
 
-test('a run that does not end in time is reported with its events', async () => {
+test('the error for a run that does not end in time lists the events of that run', async () => {
   const error = await captureFailure({ timeoutMs: 1000, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const server = spawn('anna', async ({ client }) => {
       for (;;) await client.increment('n').then(() => sleep(1));
@@ -72,10 +72,12 @@ test('a run that does not end in time is reported with its events', async () => 
     await server.done;
   });
   expect(error).toMatchObject({ code: 'simulation_incomplete' });
-  expect(error.message).toMatch(/^A run does not end in time: its test still waits after 0\.9 s[^]*anna +n=\d+/);
+  expect(error.message).toMatch(
+    /^A run did not finish in time: the test body was still waiting after 0\.9 s[^]*anna +n=\d+/,
+  );
 });
 
-test('virtual time waits for a module, however long it takes to load', async () => {
+test('virtual time does not advance while a module is loading, however long that takes', async () => {
   const hooks = `export async function load(url, context, next) {
     if (url.includes('slow server')) await new Promise((done) => setTimeout(done, 2500));
     return next(url, context);

@@ -64,7 +64,7 @@ async function sampleGlobals(): Promise<readonly unknown[]> {
   ];
 }
 
-test('simulated code has virtual time and seeded numbers, the same in each run', async () => {
+test('simulated code sees virtual time and seeded random numbers, which are the same in each run', async () => {
   const samples: (readonly unknown[])[] = [];
   await simulate({ seeds: 1 }, async () => void samples.push(await sampleGlobals()));
   const [first, second] = samples;
@@ -72,7 +72,7 @@ test('simulated code has virtual time and seeded numbers, the same in each run',
   expect(first?.slice(0, 6)).toEqual([5000, 5000, 5, 'TimeoutError', true, true]);
 });
 
-test('code outside a simulation gets the real globals, and all are restored afterwards, even after a failure', async () => {
+test('code outside a simulation gets the real globals, and all globals are restored even if the simulation fails', async () => {
   const functionsBefore = listFunctions();
   const startMs = performance.now();
   const simulation = captureFailure({ seeds: 1 }, async () => {
@@ -97,14 +97,16 @@ test('a nondeterministic run is reported with the first event that differs', asy
     runs += 1;
     for (let i = 0; i < runs; i++) await client.set('a', String(i));
   });
-  expect(error.message).toMatch(/^Seed 1 cannot be repeated: one run has ".*a=\d" against the end/);
+  expect(error.message).toMatch(
+    /^Seed 1 is not deterministic: one run has ".*a=\d" where the other has no more events/,
+  );
 });
 
 function captureSimulationWarnings(body: (simulation: Simulation) => unknown): Promise<string> {
   return captureWarnings(() => simulate({ seeds: 3 }, body));
 }
 
-test('virtual time waits while a file is read, and a warning names the line', async () => {
+test('virtual time stops during a real file read, and a warning names the source line of the read', async () => {
   const values: (string | undefined)[] = [];
   const warnings = await captureSimulationWarnings(async ({ client }) => {
     const writeAfterRead = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
@@ -112,10 +114,10 @@ test('virtual time waits while a file is read, and a warning names the line', as
     values.push(await client.getText('a'));
   });
   expect(new Set(values)).toEqual(new Set(['timer']));
-  expect(warnings).toMatch(/uses something real:\n {2}a file at .*globals\.test\.ts:\d+/);
+  expect(warnings).toMatch(/uses real resources:\n {2}a file at .*globals\.test\.ts:\d+/);
 });
 
-test('a real timer and an open port cause warnings, and an otherwise idle test waits for them', async () => {
+test('a real timer and an open port cause warnings, and the simulation waits for them if it has nothing else to run', async () => {
   const realSetTimeout = setTimeout;
   const warnings = await captureSimulationWarnings(async ({ client }) => {
     const server = createServer();

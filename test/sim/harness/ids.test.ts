@@ -1,4 +1,4 @@
-/** Tests that the random ids of simulated code never repeat, and do not affect the course of a run. */
+/** Tests that the random ids in simulated code never repeat, and do not affect what happens in a run. */
 import { getRandomValues, randomBytes, randomFill, randomFillSync, randomInt, randomUUID } from 'node:crypto';
 import { mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -64,7 +64,7 @@ function getSortOrder(texts: readonly string[]): readonly number[] {
   return texts.toSorted().map((text) => texts.indexOf(text));
 }
 
-test('the ids of two runs of a seed sort in the same order', () => {
+test('the ids of two runs with the same seed differ, but sort in the same order', () => {
   for (let seed = 0; seed < 100; seed++) {
     const [one, other] = [generateMaskedIds(seed), generateMaskedIds(seed)];
     expect(one).not.toEqual(other);
@@ -89,7 +89,7 @@ test('runs that differ only in their ids count as equal', async () => {
   expect(warnings).not.toMatch('Values change');
 });
 
-test('a value that changes from run to run is reported, even next to ids', async () => {
+test('a value that changes from run to run is reported, even if its key contains a random id', async () => {
   let runs = 0;
   const warnings = await captureWarnings(() =>
     simulate({ seeds: 2 }, async ({ client }) => {
@@ -97,7 +97,9 @@ test('a value that changes from run to run is reported, even next to ids', async
       await client.set(`job/${randomUUID()}`, `run ${runs}`);
     }),
   );
-  expect(warnings).toMatch(/^Values change from run to run of a simulation: ".*=run 1" against ".*=run 2"/);
+  expect(warnings).toMatch(
+    /^Values change from run to run of a simulation: one run has ".*=run 1" where the other has ".*=run 2"/,
+  );
 });
 
 test.each([
@@ -106,10 +108,10 @@ test.each([
   ['V1StGXR8_Z5jdHi6B-myT', '#1'],
   ['C:\\Temp\\upload-Xa81bC\\part', 'C:\\Temp\\#1\\part'],
   ['{"token":"3q2+7w/aBcDeFgHiJkLmNo=="}', '{"token":"#1"}'],
-  // These numbers are not ids.
+  // The remaining texts contain numbers but no ids, so they stay unchanged.
   ['visits=17, at 1766578484000', 'visits=17, at 1766578484000'],
   ['orders-of-customers-17', 'orders-of-customers-17'],
   ['2026-01-01T00:00:05.000Z', '2026-01-01T00:00:05.000Z'],
-])('%s is compared as %s', (text, normalizedText) => {
+])('%s is normalized to %s', (text, normalizedText) => {
   expect(new IdNormalizer().normalize(text)).toBe(normalizedText);
 });

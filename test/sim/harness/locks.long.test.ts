@@ -8,13 +8,14 @@ import { EventLog } from '../../../src/sim/harness/event-log.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 
-interface SharedLock {
+/** Records, outside the store, which process believes that it holds the lock. */
+interface LockTracker {
   holder: string | undefined;
   readonly takeovers: string[];
 }
 
 /** Waits for a lock, and holds it for a moment. Records a takeover if the previous holder has not finished. */
-async function holdLockBriefly({ name, client }: ProcessContext, ttlMs: number, lock: SharedLock): Promise<void> {
+async function holdLockBriefly({ name, client }: ProcessContext, ttlMs: number, lock: LockTracker): Promise<void> {
   while (!(await client.cas('lock', undefined, name, { ttlMs }))) await sleep(ttlMs / 5);
   if (lock.holder !== undefined) lock.takeovers.push(`${lock.holder} to ${name}`);
   lock.holder = name;
@@ -34,40 +35,40 @@ async function runWithFault(body: TestBody, singleFault?: SingleFault): Promise<
 }
 
 test.each([1000, 90_000])(
-  'a lock of %d ms expires while its holder is frozen or dead, and another process takes it',
+  'a lock with a TTL of %d ms expires while its holder is frozen or crashed, and another process takes it',
   async (ttlMs) => {
     let takeovers: string[] = [];
     const body: TestBody = async ({ spawn }) => {
       takeovers = [];
-      const lock: SharedLock = { holder: undefined, takeovers };
+      const lock: LockTracker = { holder: undefined, takeovers };
       for (const name of ['anna', 'ben'])
         spawn(name, (context) => holdLockBriefly(context, ttlMs, lock), { restarts: true });
       await sleep(3 * ttlMs + 10_000);
     };
     const faultlessRun = await runWithFault(body);
     expect(takeovers).toEqual([]);
-    const takeoverFaults = new Set<string>();
+    const faultsCausingTakeover = new Set<string>();
     for (const single of listSingleFaults(faultlessRun.log, faultlessRun.processes)) {
       if (single.processName !== 'anna' || single.faultKind === 'isolate') continue;
       const { hasActiveFault } = await runWithFault(body, single);
       expect(hasActiveFault).toBe(false);
-      if (takeovers.includes('anna to ben')) takeoverFaults.add(single.faultKind);
+      if (takeovers.includes('anna to ben')) faultsCausingTakeover.add(single.faultKind);
     }
-    expect([...takeoverFaults].toSorted()).toEqual(['crash', 'freeze']);
+    expect([...faultsCausingTakeover].toSorted()).toEqual(['crash', 'freeze']);
   },
 );
 
-test('a pause of a lock holder lasts longer than the TTL of its lock, even if the TTL is long', async () => {
+test('a lock holder is frozen for longer than the TTL of its lock, even if the TTL is long', async () => {
   const error = await captureFailure({ seeds: 40 }, async ({ spawn }) => {
     let holder = '';
-    const server = async ({ name, client }: ProcessContext): Promise<void> => {
+    const holdLockOnce = async ({ name, client }: ProcessContext): Promise<void> => {
       if (!(await client.cas('lock', undefined, name, { ttlMs: 90_000 }))) return;
       holder = name;
       await sleep(20);
       if (holder !== name) throw new Error('Two lock holders');
     };
     const runRepeatedly = async (context: ProcessContext): Promise<void> => {
-      for (let i = 0; i < 80; i++) await server(context).then(() => sleep(1500));
+      for (let i = 0; i < 80; i++) await holdLockOnce(context).then(() => sleep(1500));
     };
     await Promise.all(['anna', 'ben'].map((name) => spawn(name, runRepeatedly).done));
   });

@@ -1,4 +1,4 @@
-/** Tests that the client keeps its guarantees when its processes are paused, killed and cut off, and when nodes fail. */
+/** Tests that the client keeps its guarantees when its process is frozen, crashed or isolated, and when nodes fail. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
@@ -13,9 +13,10 @@ async function competeForLock({ client }: ProcessContext, shared: { latestToken:
     shared.latestToken = token;
     for (let lastMs = performance.now(); !signal.aborted; lastMs = performance.now()) {
       await sleep(POLL_MS);
-      // Right after its own pause, a process may find that it has been superseded.
-      const wasPaused = performance.now() - lastMs > 2 * POLL_MS;
-      if (!signal.aborted && shared.latestToken > token && !wasPaused)
+      // A process that was frozen may have lost the lock before its signal could fire, so the check is skipped right after a
+      // freeze.
+      const wasFrozen = performance.now() - lastMs > 2 * POLL_MS;
+      if (!signal.aborted && shared.latestToken > token && !wasFrozen)
         throw new Error(`The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`);
     }
   };
@@ -54,7 +55,7 @@ async function runWatchedCounter({ spawn, client, settle }: Simulation): Promise
   await settle();
   expect(await client.getText('sum')).toBe('10');
   await reader.done;
-  // The watch may have started late, with the sum at that time.
+  // The watch may have started late. Its first value is then the sum at that time, which may be greater than 1.
   const [first = 0] = watchedSums;
   expect(watchedSums).toEqual(Array.from({ length: 11 - first }, (_, i) => first + i));
 }
@@ -63,6 +64,6 @@ test('the signal of a lock is aborted before another process acquires the lock',
   await simulate({ seeds: scaleIterations(150) }, runLockCompetition);
 });
 
-test('a watch delivers each change once and in order, and transactions lose no update', async () => {
+test('a watch delivers each change once and in order, and no concurrent increment is lost', async () => {
   await simulate({ seeds: scaleIterations(300) }, runWatchedCounter);
 });

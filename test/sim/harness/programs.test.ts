@@ -40,30 +40,34 @@ class FakeDatabase {
   }
 }
 
-test('a service keeps running when its callers are killed, and dead callers get no results', LONG, async () => {
-  await simulate({ seeds: 30 }, async ({ spawn, service }) => {
-    const database = service(new FakeDatabase());
-    // This avoids `expect().rejects`, because Vitest would wait for that promise even if the process was killed.
-    const server = async (): Promise<void> => {
-      await database.insert();
-      const errorMessage = await database.fail().catch(getErrorMessage);
-      expect(errorMessage).toBe('No');
-    };
-    await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
-    expect(database.rowCount).toBeGreaterThan(1);
-  });
-  await simulate({ seeds: 1 }, async ({ spawn, service }) => {
-    const database = service(new FakeDatabase());
-    let hasResult = false;
-    const anna = spawn('anna', () => database.insert().then(() => (hasResult = true)));
-    await sleep(1);
-    anna.crash();
-    await sleep(10);
-    expect([database.rowCount, hasResult]).toEqual([1, false]);
-  });
-});
+test(
+  'an object wrapped in `service()` keeps running when its callers crash, and crashed callers get no results',
+  LONG,
+  async () => {
+    await simulate({ seeds: 30 }, async ({ spawn, service }) => {
+      const database = service(new FakeDatabase());
+      // This avoids `expect().rejects`, because Vitest would wait for that promise even if the process was killed.
+      const server = async (): Promise<void> => {
+        await database.insert();
+        const errorMessage = await database.fail().catch(getErrorMessage);
+        expect(errorMessage).toBe('No');
+      };
+      await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
+      expect(database.rowCount).toBeGreaterThan(1);
+    });
+    await simulate({ seeds: 1 }, async ({ spawn, service }) => {
+      const database = service(new FakeDatabase());
+      let hasResult = false;
+      const anna = spawn('anna', () => database.insert().then(() => (hasResult = true)));
+      await sleep(1);
+      anna.crash();
+      await sleep(10);
+      expect([database.rowCount, hasResult]).toEqual([1, false]);
+    });
+  },
+);
 
-test('Vitest waits in virtual time', async () => {
+test('`vi.waitFor()` and `expect.poll()` wait in virtual time', async () => {
   await simulate({ seeds: 3 }, async ({ spawn, client }) => {
     spawn('anna', async ({ client: ownClient }) => {
       await sleep(3000);
@@ -84,7 +88,7 @@ test('code that busy-waits on a clock makes progress', LONG, async () => {
   });
 });
 
-test('clocks agree with each other, and the work between the ticks of an interval does not delay them', async () => {
+test('all clocks agree, and work between the ticks of an interval does not delay the next tick', async () => {
   await simulate({ seeds: 1 }, async () => {
     const today = new Intl.DateTimeFormat('en-CA', { timeZone: 'UTC' }).format();
     expect(today).toBe(new Date().toISOString().slice(0, 10));
@@ -106,7 +110,7 @@ test('clocks agree with each other, and the work between the ticks of an interva
   });
 });
 
-test('event listeners of a simulated process do not stay in the test runner', async () => {
+test('`process` event listeners that a simulated process adds are removed after the simulation', async () => {
   const count = process.listenerCount('SIGTERM');
   await simulate(
     { seeds: 5 },
@@ -115,16 +119,16 @@ test('event listeners of a simulated process do not stay in the test runner', as
   expect(process.listenerCount('SIGTERM')).toBe(count);
 });
 
-test('an error that occurs only in the first runs is not lost', async () => {
+test('an error that occurs only in the first runs is still reported', async () => {
   let runs = 0;
   const error = await captureFailure({ seeds: 3 }, () => {
     if ((runs += 1) < 5) throw new Error('The cache is cold');
   });
-  expect(error.message).toMatch(/^The cache is cold\n\nSeed 1 cannot be repeated/);
+  expect(error.message).toMatch(/^The cache is cold\n\nSeed 1 is not deterministic/);
 });
 
 test('a deadlock is reported with the events that led to it', async () => {
-  const lockInOrder = (firstKey: string, secondKey: string) => async (client: { lock: Lock }) => {
+  const lockInOrder = (firstKey: string, secondKey: string) => async (client: { lock: LockFunction }) => {
     for (;;)
       try {
         await client.lock(firstKey, async () => {
@@ -135,7 +139,7 @@ test('a deadlock is reported with the events that led to it', async () => {
         if (!(error instanceof OxideError)) throw error;
       }
   };
-  type Lock = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
+  type LockFunction = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
   const error = await captureFailure({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
     const anna = spawn('anna', ({ client }) => lockInOrder('a', 'b')(client));
     const ben = spawn('ben', ({ client }) => lockInOrder('b', 'a')(client));

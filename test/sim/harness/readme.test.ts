@@ -38,7 +38,7 @@ function formatReport(error: unknown): string {
   return text.replace(' // Object.is equality', '');
 }
 
-test.each(BUG_EXAMPLES)('%s: the bug is found, and reported as the guide shows', async (marker) => {
+test.each(BUG_EXAMPLES)('%s: the bug is found, and reported as the README shows', async (marker) => {
   const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
   expect(`${formatReport(error)}\n`).toBe(findBlocks(marker, README)[1]);
 });

@@ -1,4 +1,4 @@
-/** Tests that the recipes in the guides work with several processes that are paused, killed and cut off. */
+/** Tests that the recipes in the guides work with several processes that are frozen, crashed and isolated. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
@@ -38,7 +38,7 @@ async function checkConfigRecipe({ spawn, client, settle }: Simulation): Promise
 
 async function checkCronRecipe({ spawn }: Simulation): Promise<void> {
   const executedSlots: number[] = [];
-  // As with node-cron, all servers try at the same time, and those that get permission run the job.
+  // As with node-cron, all servers call `shouldRun()` at the scheduled time, and a server runs the job if the result is true.
   const server = (): unknown => {
     let shouldRun: (key: string, ttlMs: number) => Promise<boolean>;
     const cron = {

@@ -4,4 +4,4 @@
 import { test } from 'vitest';
 import { expectRaceFound } from './service.ts';
 
-test.each(['cron'] as const)('finds the race condition in the %s', expectRaceFound);
+test.each(['cron'] as const)('finds the race condition in the "%s" part of the service', expectRaceFound);

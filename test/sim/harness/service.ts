@@ -15,8 +15,8 @@ interface Part {
   readonly check: (client: Client) => Promise<void> | void;
 }
 
-const PAUSE_MS = 1000;
-const WORK_MS = 12_000;
+const MEAN_WORK_INTERVAL_MS = 1000;
+const FAULT_PHASE_MS = 12_000;
 /**
  * How long the service runs without faults before it is checked. This is longer than any lock lasts, so that all work gets done.
  */
@@ -27,7 +27,7 @@ async function readNumber(store: { getText(key: string): Promise<string | undefi
 }
 
 /** Allows at most three requests in ten seconds. */
-function limiter(isCorrect: boolean): Part {
+function createRateLimiter(isCorrect: boolean): Part {
   const allowedCounts = new Map<string, number>();
   const tryAdmit = async (client: Client, key: string): Promise<boolean> => {
     if (isCorrect)
@@ -49,8 +49,8 @@ function limiter(isCorrect: boolean): Part {
   };
 }
 
-/** Customers who get no response send their order again, perhaps to the other server. */
-function idempotency(isCorrect: boolean): Part {
+/** Each order must be charged only once, although customers who get no response send it again, perhaps to the other server. */
+function createIdempotentCharging(isCorrect: boolean): Part {
   const charge = async (client: Client, id: string): Promise<void> => {
     if (isCorrect)
       return client.transaction(async (tx) => {
@@ -71,7 +71,7 @@ function idempotency(isCorrect: boolean): Part {
 }
 
 /** Sells four apples, and must write exactly one bill for each. The key `apples` counts the apples that were sold. */
-function stock(isCorrect: boolean): Part {
+function createStock(isCorrect: boolean): Part {
   const sell = async (client: Client): Promise<void> => {
     if (isCorrect)
       return client.transaction(async (tx) => {
@@ -92,7 +92,7 @@ function stock(isCorrect: boolean): Part {
 }
 
 /** Each order causes a message, which is sent by whichever server finds it in the outbox. */
-function outbox(isCorrect: boolean): Part {
+function createOutbox(isCorrect: boolean): Part {
   const sentMessages = new Set<string>();
   const placeOrder = async (client: Client, id: string): Promise<void> => {
     if (isCorrect)
@@ -118,7 +118,7 @@ function outbox(isCorrect: boolean): Part {
 }
 
 /** Each job must be done, even if a worker dies. */
-function queue(isCorrect: boolean): Part {
+function createJobQueue(isCorrect: boolean): Part {
   const claimOptions = isCorrect ? { ttlMs: 5000 } : {};
   return {
     work: async ({ name, client }) => {
@@ -133,7 +133,7 @@ function queue(isCorrect: boolean): Part {
 }
 
 /** Each backup must be made by only one server. */
-function cron(isCorrect: boolean): Part {
+function createCronJob(isCorrect: boolean): Part {
   const backups: string[] = [];
   const tryClaim = async (client: Client, dueTime: string): Promise<boolean> => {
     if (isCorrect) return client.cas(`backup/${dueTime}`, undefined, 'mine', { ttlMs: 60_000 });
@@ -151,11 +151,18 @@ function cron(isCorrect: boolean): Part {
   };
 }
 
-const PARTS = { limiter, idempotency, stock, outbox, queue, cron } as const;
+const PARTS = {
+  limiter: createRateLimiter,
+  idempotency: createIdempotentCharging,
+  stock: createStock,
+  outbox: createOutbox,
+  queue: createJobQueue,
+  cron: createCronJob,
+} as const;
 export type PartName = keyof typeof PARTS;
 export const PART_NAMES: readonly PartName[] = ['limiter', 'idempotency', 'stock', 'outbox', 'queue', 'cron'];
 
-/** Repeats the work of a part, even after the store has rejected a request or was unreachable. */
+/** Repeats the work of a part forever. Errors of the store, such as rejected requests and timeouts, are ignored. */
 async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
   for (;;) {
     try {
@@ -163,18 +170,20 @@ async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
     }
-    await sleep(PAUSE_MS * (0.5 + Math.random()));
+    await sleep(MEAN_WORK_INTERVAL_MS * (0.5 + Math.random()));
   }
 }
 
-/** Creates the service with these parts. The parts in `racyParts` have their race condition. */
-export function createService(names: readonly PartName[], racyParts: readonly PartName[] = []) {
+/**
+ * Creates a test body that runs the service with the given parts. Those in `racyParts` use the version with the race condition.
+ */
+export function createServiceTest(names: readonly PartName[], racyParts: readonly PartName[] = []) {
   return async ({ spawn, client, settle }: Simulation): Promise<void> => {
     const parts = names.map((name) => PARTS[name](!racyParts.includes(name)));
     const server = (context: ProcessContext): Promise<unknown> =>
       Promise.all(parts.map((part) => repeat(context, part)));
     for (const name of ['anna', 'ben']) spawn(name, server, { restarts: true });
-    await sleep(WORK_MS);
+    await sleep(FAULT_PHASE_MS);
     await settle();
     await sleep(RECOVERY_MS);
     for (const { check } of parts) await check(client);
@@ -183,8 +192,8 @@ export function createService(names: readonly PartName[], racyParts: readonly Pa
 
 /** Expects that a simulation with default options finds the race in this part, or reports that it had too little time. */
 export async function expectRaceFound(name: PartName): Promise<void> {
-  const error = await captureFailure({}, createService([name], [name]));
+  const error = await captureFailure({}, createServiceTest([name], [name]));
   expect(error.message).toMatch(
-    /^(?:AssertionError: )?(?:requests|orders|bills|messages|the job|backups)|^No fault found, but only|^A run does not end in time/,
+    /^(?:AssertionError: )?(?:requests|orders|bills|messages|the job|backups)|^No failure found, but only|^A run did not finish in time/,
   );
 }

@@ -5,6 +5,7 @@ import { OxideError, connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 
+/** The `+` separates two clusters, each of which stores some of the keys. */
 const ENDPOINTS = 'a:9001+b:9001';
 const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];
 

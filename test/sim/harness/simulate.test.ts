@@ -17,7 +17,7 @@ async function countVisit(): Promise<void> {
   await client.close();
 }
 
-test('simulate() reports the seed and the events of a failure, and keeps the error of the test', async () => {
+test('simulate() rethrows the error of a failed test, and adds the seed and the events to its message', async () => {
   const error = await captureFailure({ seeds: 10 }, async ({ spawn, client }) => {
     await Promise.all(['a', 'b'].map((name) => spawn(name, countVisit).done));
     expect(await client.getText('visits')).toBe('2');
@@ -41,7 +41,7 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
   expect(replayHint).toMatch(/OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/);
 });
 
-test('replaying the file of a failure reproduces what the store did', async () => {
+test('the replay file of a failure reproduces what the store did', async () => {
   const error = await captureFailure({ seeds: 1 }, async ({ client }) => {
     await client.set('visits', '1');
     throw new Error('deliberate failure');
@@ -117,7 +117,7 @@ test('a test can inject faults into nodes by hand, and settle() ends all faults'
   });
 });
 
-test('a test that waits for something that never happens fails at once as hanging', async () => {
+test('a test that waits for something that never happens is reported as hanging, without a long wait in real time', async () => {
   const realStartMs = performance.now();
   const error = await captureFailure({}, async ({ client }) => {
     for await (const change of client.watch('nobody writes this')) expect(change).toBeUndefined();
@@ -126,7 +126,7 @@ test('a test that waits for something that never happens fails at once as hangin
   expect(performance.now() - realStartMs).toBeLessThan(5000);
 });
 
-function createBody(work: () => unknown): (simulation: Simulation) => Promise<void> {
+function createBodyThatSpawns(work: () => unknown): (simulation: Simulation) => Promise<void> {
   return async ({ spawn }) => {
     spawn('anna', work);
     await sleep(1000);
@@ -136,15 +136,15 @@ function createBody(work: () => unknown): (simulation: Simulation) => Promise<vo
 test('an error that a process throws, or leaves unhandled, ends the run', async () => {
   const thrownError = await captureFailure(
     {},
-    createBody(() => Promise.reject(new Error('thrown'))),
+    createBodyThatSpawns(() => Promise.reject(new Error('thrown'))),
   );
   const unhandledError = await captureFailure(
     {},
-    createBody(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
+    createBodyThatSpawns(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
   );
   const timerError = await captureFailure(
     {},
-    createBody(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
+    createBodyThatSpawns(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
   );
   expect([thrownError, unhandledError, timerError].map(({ message }) => message.split('\n')[0])).toEqual([
     'thrown',
@@ -163,7 +163,7 @@ test('the console output of a process appears among the events of the report', a
   expect(error.message).toContain('anna     anna has 3 { a: 1 }');
 });
 
-test('a simulation is aborted by the signal of its test', async () => {
+test('a simulation stops when its `signal` option is aborted', async () => {
   const controller = new AbortController();
   let runs = 0;
   const simulation = simulate({ signal: controller.signal }, async ({ client }) => {
@@ -181,18 +181,22 @@ test('a simulation without the seeds option ends before the default timeout of t
   expect(runs).toBeLessThan(10);
 });
 
-test('a test that awaits a server that never returns fails with a hint before the timeout', LONG, async () => {
-  const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-    await spawn('anna', async () => {
-      for (;;) await sleep(1);
-    }).done;
-  });
-  expect(error.message).toMatch(/^A run does not end/);
-});
+test(
+  'a test that waits for a process that never ends fails with a hint, before the test runner times out',
+  LONG,
+  async () => {
+    const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+      await spawn('anna', async () => {
+        for (;;) await sleep(1);
+      }).done;
+    });
+    expect(error.message).toMatch(/^A run does not end/);
+  },
+);
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
-  // This promise stands for a slow `import()`. The simulation cannot tell that code waits for it, as with `import()` in test
-  // runners.
+  // This promise stands for a slow `import()`. As with an `import()` in a test runner, the simulation cannot detect that code is
+  // waiting for it.
   const moduleLoad = new Promise((resolve) => setTimeout(resolve, 50));
   let globalClient: ReturnType<typeof connect> | undefined;
   let runs = 0;

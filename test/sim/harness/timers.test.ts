@@ -7,13 +7,13 @@ import { simulate } from '../../../src/simulate.ts';
 /** Uses timers in every possible way, and returns what they did. */
 async function useTimers(): Promise<readonly unknown[]> {
   const observations: unknown[] = [];
-  const createRecorder = (value: unknown) => (): void => void observations.push(value);
+  const createCallbackThatRecords = (value: unknown) => (): void => void observations.push(value);
 
   // Timers can be cleared by their ids, given as numbers or as strings.
-  clearTimeout(Number(setTimeout(createRecorder('never: cleared by its numeric id'), 5)));
-  clearInterval(String(Number(setTimeout(createRecorder('never: cleared by its id as a string'), 5))));
+  clearTimeout(Number(setTimeout(createCallbackThatRecords('never: cleared by its numeric id'), 5)));
+  clearInterval(String(Number(setTimeout(createCallbackThatRecords('never: cleared by its id as a string'), 5))));
   const jobsByTimerId = {
-    [Number(setInterval(createRecorder('never: cleared by an object key'), 5))]: 'a job',
+    [Number(setInterval(createCallbackThatRecords('never: cleared by an object key'), 5))]: 'a job',
   };
   for (const timerId of Object.keys(jobsByTimerId)) clearInterval(timerId);
   clearTimeout(Number.NaN);
@@ -40,11 +40,11 @@ async function useTimers(): Promise<readonly unknown[]> {
     refreshedCount += 1;
     if (refreshedCount < 3) refreshedTimer.refresh();
   }, 5);
-  const clearedTimer = setTimeout(createRecorder('never: it was stopped'), 5);
+  const clearedTimer = setTimeout(createCallbackThatRecords('never: it was stopped'), 5);
   clearTimeout(clearedTimer);
   clearedTimer.refresh();
-  setTimeout(createRecorder('never: it was closed'), 5).close();
-  setTimeout(createRecorder('never: it was disposed of'), 5)[Symbol.dispose]();
+  setTimeout(createCallbackThatRecords('never: it was closed'), 5).close();
+  setTimeout(createCallbackThatRecords('never: it was disposed of'), 5)[Symbol.dispose]();
 
   await sleep(100);
   observations.push(

@@ -11,7 +11,7 @@ import { captureFailure, captureWarnings } from './failure.ts';
 
 type Body = (simulation: Simulation) => unknown;
 
-/** Makes the real clock run faster, as it seems to do on a slow machine. */
+/** Simulates a slow machine by speeding up the real clock, so that all work appears to take `factor` times as long. */
 function slowDownMachine(factor: number): void {
   const now = performance.now.bind(performance);
   const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() * factor);
@@ -39,13 +39,13 @@ test.each<[string, Body]>([
     },
   ],
   [
-    'waits before it starts the process',
+    'spawns it last and does not wait for it',
     async ({ spawn }) => {
       await spawn('ben', incrementFiveTimes).done;
       spawn('anna', incrementFiveTimes);
     },
   ],
-])('a test that %s is warned that its process was not tested', async (_, body) => {
+])('warns that a spawned process was not tested if the test %s', async (_, body) => {
   expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(/^[^\n]* ends before anna could[^\n]*$/);
 });
 
@@ -66,16 +66,16 @@ test.each<[string, Body]>([
       await client.get('n');
     },
   ],
-])('a test that starts a process and waits for %s is not warned', async (_, body) => {
+])('does not warn if the test spawns a process and waits for %s', async (_, body) => {
   expect(await captureWarnings(() => simulate({ seeds: 1 }, body))).toBe('');
 });
 
 const computeHash = (): Promise<unknown> => promisify(pbkdf2)('secret', 'salt', 200_000, 32, 'sha256');
 
 test.each<[string, number, () => Promise<unknown>]>([
-  ['a hash', 10_000, computeHash],
+  ['a hash computation', 10_000, computeHash],
   ['a compression', 10_000, async () => promisify(gunzip)(await promisify(gzip)(Buffer.alloc(4e6, 'abc')))],
-  ['a compression that fails', 1, () => promisify(gunzip)('no gzip').catch(() => undefined)],
+  ['a decompression that fails', 1, () => promisify(gunzip)('no gzip').catch(() => undefined)],
   ['a child process', 4, () => promisify(execFile)(process.execPath, ['-e', 'setTimeout(() => {}, 300)'])],
 ])('virtual time waits for %s on a slow machine', async (_, slowdownFactor, work) => {
   slowDownMachine(slowdownFactor);
@@ -88,7 +88,7 @@ test.each<[string, number, () => Promise<unknown>]>([
   });
 });
 
-test('virtual time waits for work that is done only after a fault', async () => {
+test('virtual time waits for real asynchronous work that occurs only in runs with a fault', async () => {
   let hashCount = 0;
   await simulate({ seeds: 6 }, async ({ spawn }) => {
     await spawn('anna', async ({ client }) => {
@@ -134,7 +134,7 @@ const writeAndRead = async ({ name, client }: ProcessContext): Promise<void> => 
 };
 
 test.each(['freeze', 'crash', 'isolate'] as const)(
-  'every read in a report shows the last write before it, whenever the fault "%s" hits a process',
+  'every read in a report shows the last write before it, no matter when the fault "%s" hits a process',
   async (fault) => {
     for (let atMs = 1; atMs < 30; atMs += 4) {
       const { message } = await captureFailure({ seeds: 1 }, async ({ spawn }) => {
@@ -165,14 +165,11 @@ test.each(['freeze', 'crash', 'isolate'] as const)(
 test.each<[string, (write: () => void) => unknown]>([
   ['a timer', (write) => setTimeout(write, 100)],
   ['a promise', (write) => sleep(100).then(write)],
-])(
-  'a write that %s makes after its lock was released causes one warning, however many runs there are',
-  async (_, delay) => {
-    const body: Body = async ({ spawn }) => {
-      spawn('anna', ({ client }) => client.lock('job', () => void delay(() => void client.set('a', '1'))));
-      await sleep(1000);
-    };
-    const warnings = await captureWarnings(() => simulate({ seeds: 3, faults: false }, body));
-    expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
-  },
-);
+])('a write from %s that outlives its lock causes only one warning across all runs', async (_, scheduleWrite) => {
+  const body: Body = async ({ spawn }) => {
+    spawn('anna', ({ client }) => client.lock('job', () => void scheduleWrite(() => void client.set('a', '1'))));
+    await sleep(1000);
+  };
+  const warnings = await captureWarnings(() => simulate({ seeds: 3, faults: false }, body));
+  expect(warnings).toMatch(/^The lock "job" was released[^\n]*$/);
+});

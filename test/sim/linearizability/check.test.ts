@@ -10,41 +10,52 @@ import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import {
-  MIXED_HISTORY,
+  REALISTIC_HISTORY_PARAMS,
   type HistoryParams,
-  SMALL_HISTORY,
+  SMALL_HISTORY_PARAMS,
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
 
+// In the titles, an "unknown" operation has an unknown outcome, and a "failed" operation certainly had no effect. A "mismatched"
+// cas completed, but did not find the expected value. `parseHistoryScript()` describes the notation.
 describe('checkHistory() accepts', () => {
   test.each([
     ['an empty history', ''],
     ['a read of an absent key', '1 get k - 0-1'],
     ['a read after a write', '1 set k a 0-1 \n 2 get k a 2-3'],
     ['reads during a write that see the old and then the new value', '1 set k a 0-9 \n 2 get k - 1-2 \n 2 get k a 3-4'],
-    ['writes in either order', '1 set k a 0-5 \n 2 set k b 1-6 \n 3 get k a 7-8'],
+    ['concurrent writes that take effect in reverse order', '1 set k a 0-5 \n 2 set k b 1-6 \n 3 get k a 7-8'],
     ['an operation that starts at the instant another ends', '1 set k a 0-5 \n 2 get k - 5-6'],
     ['a failed write that nobody saw', '1 set k a 0-1! \n 2 get k - 2-3'],
     ['an unknown write that never took effect', '1 set k a 0-? \n 2 get k - 2-3'],
     ['an unknown write that took effect late', '1 set k a 0-? \n 2 get k - 2-3 \n 2 get k a 9-10'],
     ['an unknown write between two others', '1 set k a 0-? \n 2 set k b 1-2 \n 3 get k b 3-4 \n 3 get k a 5-6'],
     ['an unknown read', '1 set k a 0-1 \n 2 get k x 2-? \n 2 get k a 3-4'],
-    ['a cas that swaps', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k b 4-5'],
-    ['a cas whose comparison fails', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k a 4-5'],
-    ['a cas that expects an absent key', '1 cas k - a done 0-1 \n 2 cas k - b refused 2-3 \n 3 get k a 4-5'],
-    ['one of two concurrent swaps', '1 cas k - a done 0-5 \n 2 cas k - b refused 1-4'],
+    ['a cas that swaps', '1 set k a 0-1 \n 2 cas k a b swapped 2-3 \n 3 get k b 4-5'],
+    ['a mismatched cas', '1 set k a 0-1 \n 2 cas k b c mismatch 2-3 \n 3 get k a 4-5'],
+    ['a cas that expects an absent key', '1 cas k - a swapped 0-1 \n 2 cas k - b mismatch 2-3 \n 3 get k a 4-5'],
+    ['two concurrent cas operations of which one swaps', '1 cas k - a swapped 0-5 \n 2 cas k - b mismatch 1-4'],
     ['an unknown cas that took effect', '1 set k a 0-1 \n 2 cas k a b 2-? \n 3 get k b 4-5'],
-    ['unknown swaps in a row', '1 cas k - a 0-? \n 2 cas k a b 0-? \n 3 cas k b c 0-? \n 4 get k c 4-5'],
-    ['a failed cas that only an unknown write explains', '1 set k a 0-? \n 2 cas k - b refused 1-2 \n 3 get k a 5-6'],
-    ['a failed cas explained by an unread unknown write', '1 set k a 0-? \n 2 cas k - b refused 1-2'],
-    ['a delete explained by an unread unknown write', '1 set k a 0-? \n 2 delete k there 1-2 \n 3 get k - 3-4'],
-    ['deletes', '1 set k a 0-1 \n 1 delete k there 2-3 \n 1 delete k absent 4-5 \n 2 get k - 6-7'],
+    ['a chain of unknown cas operations', '1 cas k - a 0-? \n 2 cas k a b 0-? \n 3 cas k b c 0-? \n 4 get k c 4-5'],
+    [
+      'a mismatched cas that only an unknown write explains',
+      '1 set k a 0-? \n 2 cas k - b mismatch 1-2 \n 3 get k a 5-6',
+    ],
+    ['a mismatched cas caused by an unknown write that nobody read', '1 set k a 0-? \n 2 cas k - b mismatch 1-2'],
+    [
+      'a delete of a key from an unknown write that nobody read',
+      '1 set k a 0-? \n 2 delete k existed 1-2 \n 3 get k - 3-4',
+    ],
+    ['deletes', '1 set k a 0-1 \n 1 delete k existed 2-3 \n 1 delete k absent 4-5 \n 2 get k - 6-7'],
     ['a delete that does not report whether the key existed', '1 set k a 0-1 \n 1 delete k 2-3 \n 2 get k - 6-7'],
     ['a value that is set again', '1 set k a 0-1 \n 1 set k b 2-3 \n 1 set k a 4-5 \n 2 get k a 6-7'],
     ['a transaction on two keys', '1 set a x & set b x 0-1 \n 2 get a x & get b x 2-3'],
-    ['a transaction that reads its own writes', '1 set a x & get a x & set a y & delete a there 0-1 \n 2 get a - 2-3'],
-    ['a transaction whose cas fails', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
+    [
+      'a transaction that reads its own writes',
+      '1 set a x & get a x & set a y & delete a existed 0-1 \n 2 get a - 2-3',
+    ],
+    ['a transaction with a mismatched cas', '1 cas a z y mismatch & set b x 0-1 \n 2 get a - & get b x 2-3'],
     ['the key __proto__', '1 set __proto__ a 0-1 \n 2 get __proto__ a 2-3 \n 3 get constructor - 0-1'],
   ])('%s', (_, text) => {
     expect(checkHistory(parseHistoryScript(text))).toEqual({ kind: 'linearizable' });
@@ -59,7 +70,11 @@ describe('checkHistory() rejects', () => {
     ['a value that no operation wrote', '1 get k z 0-1', 1],
     ['a value from the future', '1 get k a 0-1 \n 2 set k a 2-3', 2],
     ['a read that returns an older value than an earlier read', '1 set k a 0-9 \n 2 get k a 1-2 \n 3 get k - 3-4', 3],
-    ['reads in different orders', '1 set k a 0-3 \n 2 set k b 0-3 \n 3 get k a 4-5 \n 4 get k b 6-7', 4],
+    [
+      'two reads that disagree on which write was last',
+      '1 set k a 0-3 \n 2 set k b 0-3 \n 3 get k a 4-5 \n 4 get k b 6-7',
+      4,
+    ],
     ['a failed write that was seen', '1 set k a 0-1! \n 2 get k a 2-3', 2],
     ['a failed delete that took effect', '1 set k a 0-1 \n 2 delete k 2-3! \n 3 get k - 4-5', 2],
     [
@@ -68,15 +83,15 @@ describe('checkHistory() rejects', () => {
       4,
     ],
     ['an unknown write that took effect before it was sent', '1 get k a 0-1 \n 2 set k a 2-?', 2],
-    ['a lost update', '1 set k a 0-1 \n 2 cas k a b done 2-5 \n 3 cas k a c done 2-5', 2],
-    ['a swap from the wrong value', '1 set k a 0-1 \n 2 cas k b c done 2-3', 1],
-    ['a failed cas although the value matched', '1 set k a 0-1 \n 2 cas k a b refused 2-3', 2],
-    ['a swap without effect', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k a 4-5', 2],
-    ['a failed cas that took effect', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k c 4-5', 2],
-    ['a delete that finds a key that was never written', '1 delete k there 0-1', 1],
+    ['a lost update', '1 set k a 0-1 \n 2 cas k a b swapped 2-5 \n 3 cas k a c swapped 2-5', 2],
+    ['a swap from the wrong value', '1 set k a 0-1 \n 2 cas k b c swapped 2-3', 1],
+    ['a cas that reports a mismatch although the value matched', '1 set k a 0-1 \n 2 cas k a b mismatch 2-3', 2],
+    ['a swap without effect', '1 set k a 0-1 \n 2 cas k a b swapped 2-3 \n 3 get k a 4-5', 2],
+    ['a mismatched cas that took effect', '1 set k a 0-1 \n 2 cas k b c mismatch 2-3 \n 3 get k c 4-5', 2],
+    ['a delete that finds a key that was never written', '1 delete k existed 0-1', 1],
     ['a delete that missed an existing key', '1 set k a 0-1 \n 2 delete k absent 2-3', 2],
-    ['a delete without effect', '1 set k a 0-1 \n 2 delete k there 2-3 \n 3 get k a 4-5', 2],
-    ['one value deleted twice', '1 set k a 0-1 \n 2 delete k there 2-5 \n 3 delete k there 2-5', 2],
+    ['a delete without effect', '1 set k a 0-1 \n 2 delete k existed 2-3 \n 3 get k a 4-5', 2],
+    ['one value deleted twice', '1 set k a 0-1 \n 2 delete k existed 2-5 \n 3 delete k existed 2-5', 2],
     ['a torn transaction', '1 set a x & set b x 0-9 \n 2 get a x 1-2 \n 3 get b - 3-4', 3],
     ['a scan that saw half of a transaction', '1 set a x & set b x 0-9 \n 2 get a x & get b - 1-2', 2],
     [
@@ -101,22 +116,24 @@ describe('checkHistory() rejects', () => {
 });
 
 describe('the explanation', () => {
-  test('does not blame an unwritten value when the initial state is unknown', () => {
+  test('does not complain that no operation wrote a value if the initial state is unknown', () => {
     const history = parseHistoryScript('1 set k b 2-3 \n 2 get k a 4-5');
     const verdict = checkHistory(history, { initialState: 'unknown' });
     if (verdict.kind !== 'violation') throw new Error('Expected a violation');
-    expect(verdict.explanation.reason).toMatch(/^No order fits. The longest is #1. Next must be #2, but it saw "a"/);
+    expect(verdict.explanation.reason).toMatch(
+      /^No order fits. The longest valid prefix is #1. Next must be #2, but it saw "a"/,
+    );
   });
 
   test.each([
     [
       '1 set k a 0-1 \n 1 set k b 2-3 \n 4 get k b 3-4 \n 2 get k a 4-5 \n 3 set k z 7-8',
       ['set "k" to "a"', 'set "k" to "b"', 'get "k" saw "a"'],
-      'No order fits. The longest is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
+      'No order fits. The longest valid prefix is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
     ],
     [
       '1 set k a 0-1! \n 2 get k a 2-3 \n 2 get k - 4-5',
-      ['set "k" to "a": certainly without effect', 'get "k" saw "a"'],
+      ['set "k" to "a": failed without effect', 'get "k" saw "a"'],
       '#2 found "a" in "k", and #1, which would have written it, certainly had no effect',
     ],
     ['1 get k z 0-1', ['get "k" saw "z"'], '#1 found "z" in "k", which no operation wrote'],
@@ -128,13 +145,13 @@ describe('the explanation', () => {
     [
       '1 set a x & set b x & get c - 0-9 \n 2 get a x & get b - & get d - 1-2',
       [
-        'at one moment: set "a" to "x", set "b" to "x", 1 more',
-        'at one moment: get "a" saw "x", get "b" saw nothing, 1 more',
+        'atomically: set "a" to "x", set "b" to "x", 1 more',
+        'atomically: get "a" saw "x", get "b" saw nothing, 1 more',
       ],
-      'No order fits. The longest is #1. Next must be #2, but it saw nothing and "b" holds "x"',
+      'No order fits. The longest valid prefix is #1. Next must be #2, but it saw nothing and "b" holds "x"',
     ],
     [
-      '1 delete k there 0-1',
+      '1 delete k existed 0-1',
       ['delete "k", which was there'],
       'No order fits. First must be #1, but it found something to delete and "k" holds nothing',
     ],
@@ -146,8 +163,8 @@ describe('the explanation', () => {
   });
 });
 
-/** Checks linearizability by brute force, trying every order of every subset of the operations with unknown outcomes. */
-function hasOrder(remainingOperations: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
+/** Checks linearizability by brute force. It tries every order of the operations. Those with unknown outcomes may be left out. */
+function hasLinearization(remainingOperations: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
   const okOperations = remainingOperations.filter(({ outcome }) => outcome === 'ok');
   if (okOperations.length === 0) return true;
   return remainingOperations.some((next) => {
@@ -156,7 +173,7 @@ function hasOrder(remainingOperations: readonly Operation[], values: ReadonlyMap
     for (const step of listSteps(next.action)) {
       if (!applyStep(step, nextValues, next.outcome === 'ok')) return false;
     }
-    return hasOrder(
+    return hasLinearization(
       remainingOperations.filter((other) => other !== next),
       nextValues,
     );
@@ -191,7 +208,7 @@ function isValidExplanation({ lines, reason }: Explanation): boolean {
   const operations = lines.map(({ operation }) => operation);
   if (!reason.startsWith('No order fits')) return lines.length > 0;
   let initialStates: ReadonlyMap<string, string>[] = [new Map()];
-  if (reason.includes('what was there before')) {
+  if (reason.includes('for any initial values')) {
     const keys = new Set(operations.flatMap(({ action }) => listSteps(action).map(({ key }) => key)));
     for (const key of keys) {
       initialStates = initialStates.flatMap((values) => [
@@ -200,11 +217,11 @@ function isValidExplanation({ lines, reason }: Explanation): boolean {
       ]);
     }
   }
-  return !initialStates.some((values) => hasOrder(operations, values));
+  return !initialStates.some((values) => hasLinearization(operations, values));
 }
 
 /** Returns the step with a random, possibly wrong response. */
-function falsifyResponse(random: Random, step: Step): Step {
+function randomizeResponse(random: Random, step: Step): Step {
   switch (step.kind) {
     case 'get':
       return { ...step, value: [undefined, 'v1', 'v2', 'v3'][random.int(0, 3)] };
@@ -219,7 +236,7 @@ function falsifyResponse(random: Random, step: Step): Step {
   }
 }
 
-/** Returns the history with a few responses, outcomes and times changed. */
+/** Returns the history with the responses, written values or times of some operations changed. */
 function corruptHistory(random: Random, history: readonly Operation[], probability: number): readonly Operation[] {
   return history.map((operation) => {
     if (!random.chance(probability)) return operation;
@@ -228,50 +245,54 @@ function corruptHistory(random: Random, history: readonly Operation[], probabili
       const shift = BigInt(random.int(0, 20_000_000));
       return { ...operation, start: operation.start + shift, end: operation.end + shift };
     }
-    if (action.kind !== 'txn') return { ...operation, action: falsifyResponse(random, action) };
+    if (action.kind !== 'txn') return { ...operation, action: randomizeResponse(random, action) };
     return {
       ...operation,
-      action: { kind: 'txn', steps: action.steps.map((step) => falsifyResponse(random, step)) },
+      action: { kind: 'txn', steps: action.steps.map((step) => randomizeResponse(random, step)) },
     };
   });
 }
 
-describe('checkHistory() agrees with trying every order', () => {
+describe('checkHistory() agrees with a brute-force check', () => {
   test.each<[string, HistoryParams, number]>([
-    ['for all kinds of operations on one key', SMALL_HISTORY, 2000],
+    ['for all kinds of operations on one key', SMALL_HISTORY_PARAMS, 2000],
     [
       'for plain reads and writes',
-      { ...SMALL_HISTORY, values: 0, ratios: { ...SMALL_HISTORY.ratios, delete: 0, cas: 0 } },
+      { ...SMALL_HISTORY_PARAMS, valueCount: 0, ratios: { ...SMALL_HISTORY_PARAMS.ratios, delete: 0, cas: 0 } },
       1500,
     ],
     [
-      'for many swaps',
-      { ...SMALL_HISTORY, ratios: { ...SMALL_HISTORY.ratios, set: 0.2, cas: 0.5, unknown: 0.4 } },
+      'for many cas operations',
+      { ...SMALL_HISTORY_PARAMS, ratios: { ...SMALL_HISTORY_PARAMS.ratios, set: 0.2, cas: 0.5, unknown: 0.4 } },
       1500,
     ],
     [
       'for transactions on two keys',
-      { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } },
+      { ...SMALL_HISTORY_PARAMS, keyCount: 2, ratios: { ...SMALL_HISTORY_PARAMS.ratios, txn: 0.5 } },
       2000,
     ],
     [
       'for mostly unknown outcomes',
       {
-        ...SMALL_HISTORY,
-        operations: 7,
-        keys: 2,
-        ratios: { ...SMALL_HISTORY.ratios, txn: 0.3, unknown: 0.6 },
+        ...SMALL_HISTORY_PARAMS,
+        operationCount: 7,
+        keyCount: 2,
+        ratios: { ...SMALL_HISTORY_PARAMS.ratios, txn: 0.3, unknown: 0.6 },
       },
       1000,
     ],
-    ['for seven concurrent operations', { ...SMALL_HISTORY, operations: 7, processes: 7, values: 3 }, 700],
+    [
+      'for seven concurrent operations',
+      { ...SMALL_HISTORY_PARAMS, operationCount: 7, processCount: 7, valueCount: 3 },
+      700,
+    ],
   ])('%s', (_, params, iterationsMax) => {
     const count = scaleIterations(iterationsMax);
     let violationCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`${seed}`);
       const history = corruptHistory(random, generateCorrectHistory(random, params), 0.3);
-      const expected = hasOrder(history, new Map()) ? 'linearizable' : 'violation';
+      const expected = hasLinearization(history, new Map()) ? 'linearizable' : 'violation';
       const verdict = checkHistory(history);
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
       if (verdict.kind !== 'violation') continue;
@@ -284,19 +305,19 @@ describe('checkHistory() agrees with trying every order', () => {
     expect(violationCount).toBeLessThan(count * 0.95);
   });
 
-  test('rejects the suffix of a history only if no initial state fits it', () => {
+  test('with an unknown initial state, rejects a history only if it is not linearizable from any initial state', () => {
     const count = scaleIterations(1500);
     let [violationCount, detectedCount] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`open ${seed}`);
-      const history = corruptHistory(random, generateCorrectHistory(random, SMALL_HISTORY), 0.3);
+      const history = corruptHistory(random, generateCorrectHistory(random, SMALL_HISTORY_PARAMS), 0.3);
       const hasUnknownCasResult = history.some(
         ({ action, outcome }) => outcome === 'ok' && action.kind === 'cas' && action.swapped === undefined,
       );
       if (hasUnknownCasResult) continue;
       const { key } = at(listSteps(at(history, 0).action), 0);
       const initialStates = [new Map(), ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]]))];
-      const isViolation = !initialStates.some((values) => hasOrder(history, values));
+      const isViolation = !initialStates.some((values) => hasLinearization(history, values));
       const { kind } = checkHistory(history, { initialState: 'unknown' });
       if (isViolation) violationCount += 1;
       if (kind === 'violation') detectedCount += 1;
@@ -306,12 +327,12 @@ describe('checkHistory() agrees with trying every order', () => {
     expect(detectedCount).toBeGreaterThan(0.9 * violationCount);
   });
 
-  test('the fast check and the search agree on registers', () => {
+  test('checkRegister() and search() agree on histories of reads and unique writes on one key', () => {
     const params: HistoryParams = {
-      operations: 40,
-      processes: 5,
-      keys: 1,
-      values: 0,
+      operationCount: 40,
+      processCount: 5,
+      keyCount: 1,
+      valueCount: 0,
       ratios: { set: 0.4, delete: 0, cas: 0, txn: 0, unknown: 0.1, fail: 0 },
     };
     const count = scaleIterations(1500);
@@ -340,10 +361,16 @@ function injectStaleReads(random: Random, history: readonly Operation[]): readon
 
 describe('checkHistory() on runs of a correct store', () => {
   test.each<[string, HistoryParams]>([
-    ['of 300 operations on a key', MIXED_HISTORY],
-    ['with repeated values', { ...MIXED_HISTORY, values: 3 }],
-    ['with many unknown operations', { ...MIXED_HISTORY, ratios: { ...MIXED_HISTORY.ratios, unknown: 0.2 } }],
-    ['with transactions and scans', { ...MIXED_HISTORY, keys: 4, ratios: { ...MIXED_HISTORY.ratios, txn: 0.3 } }],
+    ['of 300 operations on a key', REALISTIC_HISTORY_PARAMS],
+    ['with repeated values', { ...REALISTIC_HISTORY_PARAMS, valueCount: 3 }],
+    [
+      'with many unknown operations',
+      { ...REALISTIC_HISTORY_PARAMS, ratios: { ...REALISTIC_HISTORY_PARAMS.ratios, unknown: 0.2 } },
+    ],
+    [
+      'with transactions and scans',
+      { ...REALISTIC_HISTORY_PARAMS, keyCount: 4, ratios: { ...REALISTIC_HISTORY_PARAMS.ratios, txn: 0.3 } },
+    ],
   ])('accepts all histories %s', (_, params) => {
     for (let seed = 1; seed <= scaleIterations(200); seed++) {
       const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), params));
@@ -355,7 +382,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = scaleIterations(60);
     let testedCount = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), REALISTIC_HISTORY_PARAMS);
       const staleHistory = withStaleRead(history);
       if (staleHistory === undefined) continue;
       testedCount += 1;
@@ -370,7 +397,7 @@ describe('checkHistory() on runs of a correct store', () => {
     const count = scaleIterations(200);
     let explainedCount = 0;
     for (let seed = 1; seed <= count; seed++) {
-      const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
+      const history = generateCorrectHistory(new Random(`mutant ${seed}`), REALISTIC_HISTORY_PARAMS);
       const readValues = new Set(history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])));
       const observedWrite = history.find(
         ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && readValues.has(action.value),

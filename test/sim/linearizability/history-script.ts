@@ -4,12 +4,22 @@ import type { Random } from '../../../src/lib/random.ts';
 import type { Action, Operation, Outcome, Step } from '../../../src/sim/linearizability/history.ts';
 
 /**
- * Each line is one operation: its process, action, start and end. `?` in place of the end means an unknown outcome, and `!` after
- * the end means failure. `-` is an absent value. Steps of a transaction are joined by `&`. A cas ends with `done` if it swapped, or with `refused` if its comparison failed. A delete ends with `there` if the key existed, or else with `absent`.
+ * Parses a history. Each line is one operation, in the form `PROCESS ACTION START-END`.
  *
- *   1 set k a 0-3        2 get k - 1-2       3 cas k a b done 4-6      4 cas k - b refused 4-6
- *   1 delete k there 3-4    2 delete k absent 5-6    3 delete k 7-?    4 set k b 7-9!
- *   5 get k a & set m b 8-9
+ * - `?` in place of the end time means an unknown outcome, and `!` after it means that the operation failed.
+ * - `-` in place of a value means that the key is absent.
+ * - `&` joins the steps of a transaction.
+ * - A cas ends with `swapped`, or with `mismatch` if it did not find the expected value.
+ * - A delete ends with `existed` or `absent`, depending on whether it found the key.
+ *
+ * Examples:
+ * - `1 set k a 0-3`
+ * - `2 get k - 1-2`
+ * - `3 cas k a b swapped 4-6`
+ * - `1 delete k existed 3-4`
+ * - `3 delete k 7-?`
+ * - `4 set k b 7-9!`
+ * - `5 get k a & set m b 8-9`
  */
 export function parseHistoryScript(text: string): readonly Operation[] {
   const lines = text.split('\n').map((line) => line.trim());
@@ -42,14 +52,14 @@ function parseStep(text: string): Step {
     case 'set':
       return { kind, key, value: first };
     case 'delete':
-      return { kind, key, existed: value === undefined ? undefined : value === 'there' };
+      return { kind, key, existed: value === undefined ? undefined : value === 'existed' };
     case 'cas':
       return {
         kind,
         key,
         expected: value,
         value: second,
-        swapped: third === undefined ? undefined : third === 'done',
+        swapped: third === undefined ? undefined : third === 'swapped',
       };
     default:
       throw new Error(`Cannot read "${text}"`);
@@ -58,12 +68,15 @@ function parseStep(text: string): Step {
 
 /** The parameters of a random history. */
 export interface HistoryParams {
-  readonly operations: number;
-  readonly processes: number;
-  readonly keys: number;
+  readonly operationCount: number;
+  readonly processCount: number;
+  readonly keyCount: number;
   /** The number of values to choose from. With 0, every write has a unique value. */
-  readonly values: number;
-  /** The fraction of the operations that has each kind or outcome. */
+  readonly valueCount: number;
+  /**
+   * The fraction of the operations with each kind (`set` to `txn`) and each outcome (`unknown`, `fail`). The remaining operations
+   * are gets, and the remaining outcomes are `ok`.
+   */
   readonly ratios: {
     readonly set: number;
     readonly delete: number;
@@ -74,21 +87,21 @@ export interface HistoryParams {
   };
 }
 
-/** These histories are short enough to try every order, and have every kind of operation on one key. */
-export const SMALL_HISTORY: HistoryParams = {
-  operations: 6,
-  processes: 3,
-  keys: 1,
-  values: 2,
+/** Parameters for histories with every kind of step on one key. They are short enough to check by brute force. */
+export const SMALL_HISTORY_PARAMS: HistoryParams = {
+  operationCount: 6,
+  processCount: 3,
+  keyCount: 1,
+  valueCount: 2,
   ratios: { set: 0.35, delete: 0.1, cas: 0.2, txn: 0, unknown: 0.25, fail: 0.05 },
 };
 
-/** These histories resemble a part of a real run on one key. */
-export const MIXED_HISTORY: HistoryParams = {
-  operations: 300,
-  processes: 8,
-  keys: 1,
-  values: 0,
+/** Parameters for histories that resemble the operations of a real run on one key. */
+export const REALISTIC_HISTORY_PARAMS: HistoryParams = {
+  operationCount: 300,
+  processCount: 8,
+  keyCount: 1,
+  valueCount: 0,
   ratios: { set: 0.3, delete: 0.05, cas: 0.15, txn: 0, unknown: 0.02, fail: 0.02 },
 };
 
@@ -101,14 +114,14 @@ export function generateCorrectHistory(random: Random, params: HistoryParams): r
   const drafts: DraftOperation[] = [];
   let lastEffectTime = 0;
   let stepCount = 0;
-  const freeAtByProcess = Array.from({ length: params.processes }, () => 0);
-  for (let i = 0; i < params.operations; i++) {
-    const process = random.int(0, params.processes - 1);
-    const start = Math.max(at(freeAtByProcess, process), lastEffectTime - random.int(0, 20)) + random.fraction();
+  const lastEndByProcess = Array.from({ length: params.processCount }, () => 0);
+  for (let i = 0; i < params.operationCount; i++) {
+    const process = random.int(0, params.processCount - 1);
+    const start = Math.max(at(lastEndByProcess, process), lastEffectTime - random.int(0, 20)) + random.fraction();
     const effectTime = Math.max(lastEffectTime, start) + random.fraction();
     lastEffectTime = effectTime;
     const end = effectTime + random.int(0, 20) + random.fraction();
-    freeAtByProcess[process] = end;
+    lastEndByProcess[process] = end;
     const kinds = Array.from({ length: random.chance(params.ratios.txn) ? random.int(2, 3) : 1 }, () =>
       pickKind(random, params),
     );
@@ -170,8 +183,8 @@ function generateStep(
   kind: Step['kind'],
   uniqueValue: string,
 ): Step {
-  const key = `k${random.int(1, params.keys)}`;
-  const value = params.values === 0 ? uniqueValue : `v${random.int(1, params.values)}`;
+  const key = `k${random.int(1, params.keyCount)}`;
+  const value = params.valueCount === 0 ? uniqueValue : `v${random.int(1, params.valueCount)}`;
   if (kind === 'get') return { kind, key, value: undefined };
   if (kind === 'delete') {
     store.delete(key);

@@ -15,10 +15,10 @@ import { type HistoryParams, generateCorrectHistory, parseHistoryScript } from '
 import { formatHistory, parseHistory } from '../../support/history.ts';
 
 const HISTORY_PARAMS: HistoryParams = {
-  operations: 60,
-  processes: 5,
-  keys: 3,
-  values: 0,
+  operationCount: 60,
+  processCount: 5,
+  keyCount: 3,
+  valueCount: 0,
   ratios: { set: 0.3, delete: 0.1, cas: 0.2, txn: 0.3, unknown: 0.1, fail: 0.1 },
 };
 
@@ -31,11 +31,11 @@ describe('formatOperation() and parseHistory()', () => {
     ['1 set k v 10-25', '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}'],
     ['2 get k - 11-19', '{"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}'],
     [
-      '3 cas k v w done 30-41',
+      '3 cas k v w swapped 30-41',
       '{"process":3,"op":"cas","key":"k","value":"w","expected":"v","swapped":true,"start":"30","end":"41","outcome":"ok"}',
     ],
     [
-      '1 delete k there 50-62',
+      '1 delete k existed 50-62',
       '{"process":1,"op":"delete","key":"k","existed":true,"start":"50","end":"62","outcome":"ok"}',
     ],
     ['1 delete k 50-62', '{"process":1,"op":"delete","key":"k","start":"50","end":"62","outcome":"ok"}'],
@@ -138,11 +138,11 @@ describe('parseHistory() rejects', () => {
     expect(() => parseHistory(Uint8Array.of(0x0a, 0xff, 0x0a))).toThrow('line 2: it is not UTF-8');
   });
 
-  // The columns are the limits on the bytes of a line, on all bytes and on operations, and the expected reason.
+  // The columns are the title, `lineBytesMax`, `bytesMax`, `operationsMax` and the expected reason.
   test.each([
     ['a line that is too long, before it is buffered', 84, 1000, 100, 'longer than 84 bytes'],
     ['more operations than the limit', 85, 1000, 2, 'more than 2 operations'],
-    ['more bytes than the limit', 85, 200, 100, 'more than 200 bytes in all'],
+    ['more bytes than the limit', 85, 200, 100, 'more than 200 bytes in total'],
   ])('%s', (_, lineBytesMax, bytesMax, operationsMax, reason) => {
     const reader = new HistoryReader({ ...HISTORY_LIMITS, lineBytesMax, bytesMax, operationsMax });
     const shortLine = encodeUtf8(`${validLine.replace('"key":"k"', '"key":""')}\n`);
@@ -162,7 +162,7 @@ describe('parseHistory() rejects', () => {
     const reader = new HistoryReader({ ...HISTORY_LIMITS, stepsMax: 100 });
     reader.push(line);
     reader.push(line);
-    expect(() => reader.push(line)).toThrow('line 3: more than 100 steps of transactions in all');
+    expect(() => reader.push(line)).toThrow('line 3: more than 100 transaction steps in total');
   });
 });
 
@@ -177,7 +177,7 @@ function catchError(run: () => unknown): unknown {
 
 test('parseHistory() throws only HistoryError for any input', () => {
   const validBytes = encodeUtf8(
-    formatHistory(generateCorrectHistory(new Random('fuzz'), { ...HISTORY_PARAMS, operations: 6 })),
+    formatHistory(generateCorrectHistory(new Random('fuzz'), { ...HISTORY_PARAMS, operationCount: 6 })),
   );
   const jsonFragments = [
     '"',

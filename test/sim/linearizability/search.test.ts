@@ -1,5 +1,5 @@
 /**
- * Tests the search of the linearizability checker: its limits, its speed, its cache of failed configurations, and the shrinking
+ * Tests the search of the linearizability checker: its limits, its speed, its cache of failed search states, and the shrinking
  * of violations.
  */
 import { describe, expect, test } from 'vitest';
@@ -14,9 +14,9 @@ import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import {
-  MIXED_HISTORY,
+  REALISTIC_HISTORY_PARAMS,
   type HistoryParams,
-  SMALL_HISTORY,
+  SMALL_HISTORY_PARAMS,
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
@@ -62,7 +62,7 @@ describe('checkHistory() within limits', () => {
     expect(progressCounts).toEqual([2, 3]);
   });
 
-  test('handles times that are far apart', () => {
+  test('compares times exactly even if they exceed 2^53', () => {
     const history = parseHistoryScript('1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4');
     expect(checkHistory(history).kind).toBe('linearizable');
     const [first, second, third] = [at(history, 0), at(history, 1), at(history, 2)];
@@ -75,15 +75,19 @@ describe('checkHistory() within limits', () => {
 describe('checkHistory() finishes in time', () => {
   // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
   test.each<[string, HistoryParams, number, number]>([
-    ['100,000 operations on 500 keys', { ...MIXED_HISTORY, operations: 200 }, 500, 5000],
-    ['3,000 operations of 8 clients on a key', { ...MIXED_HISTORY, operations: 3000 }, 1, 500],
+    ['100,000 operations on 500 keys', { ...REALISTIC_HISTORY_PARAMS, operationCount: 200 }, 500, 5000],
+    ['3,000 operations of 8 clients on a key', { ...REALISTIC_HISTORY_PARAMS, operationCount: 3000 }, 1, 500],
     [
       '3,000 plain reads and writes on a key',
-      { ...MIXED_HISTORY, operations: 3000, ratios: { ...MIXED_HISTORY.ratios, delete: 0, cas: 0 } },
+      {
+        ...REALISTIC_HISTORY_PARAMS,
+        operationCount: 3000,
+        ratios: { ...REALISTIC_HISTORY_PARAMS.ratios, delete: 0, cas: 0 },
+      },
       1,
       500,
     ],
-    ['300 operations of 32 clients on a key', { ...MIXED_HISTORY, processes: 32 }, 1, 500],
+    ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 500],
   ])('%s', (_, params, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
       generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
@@ -99,10 +103,10 @@ function withKey(operation: Operation, key: string): Operation {
 }
 
 describe('shrinking', () => {
-  test('keeps a linearizable history linearizable', () => {
+  test('the prefixes and suffixes of a linearizable history are linearizable too', () => {
     for (const [name, params] of Object.entries({
-      one: { ...SMALL_HISTORY, operations: 12 },
-      two: { ...SMALL_HISTORY, keys: 2 },
+      one: { ...SMALL_HISTORY_PARAMS, operationCount: 12 },
+      two: { ...SMALL_HISTORY_PARAMS, keyCount: 2 },
     })) {
       for (let seed = 1; seed <= scaleIterations(300); seed++) {
         const history = generateCorrectHistory(new Random(`${name} ${seed}`), params);
@@ -123,15 +127,15 @@ describe('shrinking', () => {
 
   test.each([
     ['1 get k a 0-1', 'linearizable'],
-    ['1 get k a 0-1 \n 2 get k a 2-3 \n 3 cas k a b done 4-5 \n 4 get k b 6-7', 'linearizable'],
-    ['1 cas k a b refused 0-1 \n 1 delete k there 2-3 \n 1 delete k absent 4-5', 'linearizable'],
+    ['1 get k a 0-1 \n 2 get k a 2-3 \n 3 cas k a b swapped 4-5 \n 4 get k b 6-7', 'linearizable'],
+    ['1 cas k a b mismatch 0-1 \n 1 delete k existed 2-3 \n 1 delete k absent 4-5', 'linearizable'],
     ['1 get k a 0-9 \n 2 set k b 0-9 \n 3 get k b 10-11', 'linearizable'],
     ['1 get k a & get m b 0-1 \n 2 get m b 2-3', 'linearizable'],
     ['1 get k a 0-1 \n 2 get k b 2-3', 'violation'],
     ['1 set k a 0-1 \n 2 get k b 2-3', 'violation'],
-    ['1 get k a 0-1 \n 2 cas k a b refused 2-3', 'violation'],
+    ['1 get k a 0-1 \n 2 cas k a b mismatch 2-3', 'violation'],
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
-  ])('checks %j against the values that the keys may have had before', (text, verdict) => {
+  ])('with an unknown initial state, the verdict for %j is %s', (text, verdict) => {
     const candidates = parseHistoryScript(text).map((original) => ({ original, weakened: original }));
     expect(checkCandidates(candidates, 'unknown')).toBe(verdict);
   });
@@ -142,16 +146,18 @@ function checkCandidates(candidates: readonly CandidateOperation[], initialState
   return checkOperations(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
 
-test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
-  // A configuration is a state of the search: the operations that are linearized so far, and the resulting values of the keys.
+test('FailedStateCache tells search states apart even if their hashes are equal', () => {
+  // A search state consists of the operations that are linearized so far, and the resulting values of the keys.
   const values = Int32Array.of(1, 2);
   const cache = new FailedStateCache(values, 4);
   cache.setLinearized(3, true);
+  // The arguments are the position of the earliest end among the remaining operations, the pending operations, and the linearized
+  // operations with unknown outcomes.
   cache.add(7, [0, 1], [3]);
   expect(cache.has(7, [0, 1])).toBe(true);
   expect(cache.has(7, [0])).toBe(false);
   expect(cache.has(8, [0, 1])).toBe(false);
-  // A real search would report this change, which would also change the hash.
+  // The value changes without a notification to the cache, so the hash stays the same. This simulates a hash collision.
   values[1] = 3;
   expect(cache.has(7, [0, 1])).toBe(false);
   values[1] = 2;
@@ -164,9 +170,9 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
 test('the search does not linearize a write while a later operation still needs the old value', () => {
   // Without pruning, the search takes ten times as many steps.
   const history = generateCorrectHistory(new Random('3'), {
-    ...MIXED_HISTORY,
-    operations: 3000,
-    processes: 32,
+    ...REALISTIC_HISTORY_PARAMS,
+    operationCount: 3000,
+    processCount: 32,
   });
   const result = search(compileHistory(history), { stepsMax: 1_000_000 });
   expect(result.kind).toBe('linearizable');

@@ -12,7 +12,11 @@ import { ClientHistory } from '../../../src/sim/linearizability/client-history.t
 import { createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { generateCorrectHistory, MIXED_HISTORY, parseHistoryScript } from '../linearizability/history-script.ts';
+import {
+  generateCorrectHistory,
+  REALISTIC_HISTORY_PARAMS,
+  parseHistoryScript,
+} from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -48,7 +52,7 @@ describe('the verdict', () => {
     expect(violation.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
-  test('allows for a pending write to have taken effect', () => {
+  test('assumes that a pending write may have taken effect, until the write fails', () => {
     const history = createHistory();
     recordAll(history, parseHistoryScript('1 set k red 0-1'));
     const write = history.begin('user', { kind: 'set', key: 'k', value: 'blue' });
@@ -68,13 +72,13 @@ describe('the verdict', () => {
 });
 
 describe('a long history', () => {
-  test('has no violation for a correct store, and still reveals a late contradiction', () => {
+  test('has no violation for a correct store, and a contradiction at its end is still detected', () => {
     for (let seed = 1; seed <= scaleIterations(40); seed++) {
       const random = new Random(`long ${seed}`);
       const operations = generateCorrectHistory(random, {
-        ...MIXED_HISTORY,
-        processes: 3,
-        values: seed % 2 === 0 ? 3 : 0,
+        ...REALISTIC_HISTORY_PARAMS,
+        processCount: 3,
+        valueCount: seed % 2 === 0 ? 3 : 0,
       });
       const history = createHistory();
       recordAll(history, operations);
@@ -85,7 +89,7 @@ describe('a long history', () => {
     }
   });
 
-  test('is checked quickly after heavy load, even without a majority', () => {
+  test('is checked quickly after heavy load, even if half of the writes have unknown outcomes', () => {
     const ms = measureMinCpuMs(50, () => {
       const history = createHistory();
       for (let i = 0; i < 20_000; i++) {
@@ -106,7 +110,7 @@ describe('requests of external clients', () => {
   const createSet = (value: string, session = defaultSession): Parameters<ClientRequestListener>[0] =>
     createWriteRequest(createPut('k', value), session);
 
-  test('explain values that the user reads later', () => {
+  test('are recorded, so that a later read of their value is not a violation', () => {
     const history = createHistory();
     recordAll(history, parseHistoryScript('1 set k red 0-1'));
     createRequestListener(history)(createSet('blue'))(createPutReply(2));

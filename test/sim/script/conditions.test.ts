@@ -15,11 +15,11 @@ function findMismatch(text: string, view: ClusterViewWithTime, requestStatus?: '
 }
 
 describe('parseCondition()', () => {
-  test.each(CONDITIONS.map(({ syntax }) => syntax))('parses "%s" as the help writes it', (syntax) => {
+  test.each(CONDITIONS.map(({ syntax }) => syntax))('parses the example "%s" from the help text', (syntax) => {
     expect(parseCondition(syntax)?.text).toBe(syntax);
   });
 
-  test('parses values with spaces, and the node that holds them', () => {
+  test('parses values with spaces, and node ids without the prefix "n"', () => {
     expect(parseCondition('color = dark  red on 2')?.text).toBe('color = dark  red on n2');
     expect(parseCondition('leader = x')?.text).toBe('leader = x');
     expect(parseCondition('leader 2')?.text).toBe('leader n2');

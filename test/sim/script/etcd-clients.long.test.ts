@@ -66,7 +66,7 @@ test('the Go excerpts in the guide match the test programs', () => {
   for (const excerpt of findBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
 });
 
-/** Runs the test of one version of a program with a key of its own, and returns the verdict. */
+/** Runs the faulty or correct version of a Go program on a key that no other run uses. Returns "pass" or "fail: …". */
 function runProgram(name: string, version: string, index: number): Promise<string> {
   const binary = join(folder, 'etcd-clients');
   return runAndReadOutput([address, name, version, `${name}/${version}/${index}`], folder, { binary });
@@ -92,7 +92,7 @@ describe("etcd's Go client", requirements, () => {
     }
   });
 
-  // These programs wait for real seconds and do not disturb each other, so they all run at once.
+  // These programs sleep for several seconds and do not interfere with each other, so they all run concurrently.
   test.concurrent.each(['keep-alive', 'expiry'])('%s: only the faulty program fails, every time', async (name) => {
     const pairs = RUN_INDEXES.map((index) =>
       Promise.all([runProgram(name, 'faulty', index), runProgram(name, 'correct', index)]),

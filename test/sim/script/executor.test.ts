@@ -1,4 +1,4 @@
-/** Tests actions on a cluster, mostly in real time. */
+/** Tests that the executor performs commands on a cluster. Most of the tests use a real cluster in real time. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
@@ -29,7 +29,7 @@ test('actions that need virtual time fail with a message that suggests the simul
     await expect(run(line), line).rejects.toThrow('demo --simulated');
 });
 
-test('all other actions work on a real cluster under load', async () => {
+test('actions that do not need virtual time work on a real cluster under load', async () => {
   const cluster = await startCluster();
   const { executor, run } = openExecutor(cluster);
   await run('load 100');
@@ -50,7 +50,7 @@ test('all other actions work on a real cluster under load', async () => {
   expect(await run('get color')).toBe('blue');
   expect(await run('del color')).toBe('deleted');
   expect(await run('get color')).toBe('no such key');
-  await until('the load has written', () => executor.summary.acknowledgedCount > 20);
+  await until('enough writes of the workload are acknowledged', () => executor.summary.acknowledgedCount > 20);
   expect(executor.summary.verdict).toBe('linearizable');
   await run('load 0');
   expect(executor.workload.rate).toBe(0);
@@ -62,7 +62,7 @@ test('another program that writes and deletes the same keys causes no false viol
   const otherClient = await connect(cluster.node(1).client);
   onTestFinished(() => otherClient.close());
   await run('load 200');
-  await until('the load has written', async () => {
+  await until('enough writes of the workload are acknowledged', async () => {
     await otherClient.set('load/c', '2');
     await otherClient.clear('load/a');
     expect(executor.summary.verdict).not.toBe('violated');
@@ -76,7 +76,7 @@ test('another program that writes and deletes the same keys causes no false viol
   await until('every key is checked again', () => executor.summary.verdict === 'linearizable');
 });
 
-test('a cluster that loses an acknowledged write is caught', async () => {
+test('the loss of an acknowledged write is reported as a violation', async () => {
   const cluster = await startCluster({ nodes: 1, clientPorts: true });
   const { executor, run } = openExecutor(cluster);
   await run('set color red');
@@ -103,7 +103,7 @@ test('a reset of a simulated cluster ends its disk and clock faults, and causes 
   expect(executor.summary.verdict).not.toBe('violated');
 });
 
-test('the load keeps its rate, and undoing a change restores the previous rate', async () => {
+test('the workload writes at the requested rate, and undoing a rate change restores the previous rate', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
   const { executor, run } = openExecutor(cluster);

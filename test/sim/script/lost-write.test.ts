@@ -1,4 +1,4 @@
-/** Tests that the client history reveals a write that a mutant has lost. */
+/** Tests that the check of the client history detects a write that was lost by a mutant (a node with a deliberate bug). */
 import { afterEach, expect, test } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -12,12 +12,12 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
-async function startExecutor(broken?: string): Promise<Executor> {
+async function startExecutor(mutantName?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
     mutantRegistry,
     nodes: 5,
     seed: 3,
-    ...(broken === undefined ? {} : { broken }),
+    ...(mutantName === undefined ? {} : { broken: mutantName }),
   });
   const executor = new Executor(cluster);
   cleanups.push(

@@ -27,8 +27,8 @@ const createGetStep = (
   modRevision,
   revision,
 });
-const DELETED: ObservedStep = { kind: 'delete', key: 'k', existed: true };
-const SWAPPED: ObservedStep = { kind: 'cas', key: 'k', expected: 'a', value: 'b', swapped: true };
+const DELETE_STEP: ObservedStep = { kind: 'delete', key: 'k', existed: true };
+const SUCCESSFUL_CAS_STEP: ObservedStep = { kind: 'cas', key: 'k', expected: 'a', value: 'b', swapped: true };
 
 async function checkReplies(replies: readonly ObservedStep[]): Promise<HistoryStatus> {
   const history = new RevisionHistory(CLOCK);
@@ -50,8 +50,8 @@ describe('a violation', () => {
       [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)],
     ],
     ['a lost key', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 3), createGetStep('k', undefined, 0, 3)]],
-    ['a lost deletion', [createPutStep('k', 'a', 2), DELETED, createGetStep('k', 'a', 2, 9)]],
-    ['a lost compare-and-set', [createPutStep('k', 'a', 2), SWAPPED, createGetStep('k', 'a', 2, 9)]],
+    ['a lost deletion', [createPutStep('k', 'a', 2), DELETE_STEP, createGetStep('k', 'a', 2, 9)]],
+    ['a lost compare-and-set', [createPutStep('k', 'a', 2), SUCCESSFUL_CAS_STEP, createGetStep('k', 'a', 2, 9)]],
     [
       'a value that reappears after it was seen as deleted',
       [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3), createGetStep('k', 'a', 2, 3)],
@@ -62,7 +62,7 @@ describe('a violation', () => {
   });
 });
 
-test('a key that another program may have deleted is unchecked until it is written again', async () => {
+test('a key that another program may have deleted is uncheckable until it is written again', async () => {
   const replies = [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3)];
   expect(await checkReplies(replies)).toMatchObject({ violation: undefined, uncheckableKeys: ['k'] });
   expect(await checkReplies([...replies, createPutStep('k', 'b', 4)])).toMatchObject({

@@ -94,12 +94,12 @@ function waitForMatch(read: () => string, pattern: RegExp): Promise<unknown> {
 
 describe.each([
   {
-    protocol: 'the gateway',
+    protocol: 'the JSON gateway',
     watch: () => post('watch', { create_request: { key: toBase64('a') } }),
     write: () => post('kv/put', { key: toBase64('a'), value: toBase64('v') }),
     eventPattern: /"events"/,
     compactedPattern: /"compact_revision"/,
-    unavailablePattern: /unhealthy cluster|the test has failed/,
+    unavailablePattern: /unhealthy cluster|the test injected a failure/,
     unknownPattern: /possibly due to connection lost/,
   },
   {
@@ -116,7 +116,7 @@ describe.each([
     ['release watches', eventPattern],
     ['disconnect watches', unavailablePattern],
     ['compact\nrelease watches', compactedPattern],
-  ])('a held watch gets nothing until %j', async (script, expected) => {
+  ])('after "hold watches", a watch receives no event until the script %j runs', async (script, expected) => {
     const read = watch();
     await waitForMatch(read, /revision/);
     await run('hold watches');
@@ -138,25 +138,25 @@ describe.each([
 });
 
 describe('watches', () => {
-  test('end with `Unavailable` when disconnected, and fail on release if their revision was compacted while they were held', async () => {
+  test('end with `Unavailable` when disconnected, and held watches are canceled on release if their revision was compacted', async () => {
     const disconnectedWatch = await openWatch();
     const nextRevision = String((await readRevision()) + 1);
     await run('hold watches\ndisconnect watches');
     expect(await disconnectedWatch.outcome).toMatchObject({ code: UNAVAILABLE });
-    const earlyWatch = await openWatch({ start_revision: nextRevision });
+    const watchOpenedBeforeCompaction = await openWatch({ start_revision: nextRevision });
     await run('set a 1\nset a 2\ncompact');
     const revision = String(await readRevision());
-    const lateWatch = await openWatch({ start_revision: nextRevision });
-    const watchAtCompaction = await openWatch({ start_revision: revision });
-    const watches = [earlyWatch, lateWatch, watchAtCompaction];
+    const watchOpenedAfterCompaction = await openWatch({ start_revision: nextRevision });
+    const watchFromCompactRevision = await openWatch({ start_revision: revision });
+    const watches = [watchOpenedBeforeCompaction, watchOpenedAfterCompaction, watchFromCompactRevision];
     // This round trip gives any unexpected watch response time to arrive.
     await readRevision();
     expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
     await until('every watch has a second response', () => watches.every(({ responses }) => responses.length === 2));
-    for (const { responses } of [earlyWatch, lateWatch])
+    for (const { responses } of [watchOpenedBeforeCompaction, watchOpenedAfterCompaction])
       expect(responses[1]).toMatchObject({ canceled: true, compact_revision: revision });
-    expect(watchAtCompaction.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
+    expect(watchFromCompactRevision.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
   });
 
   test('report no progress while they are held, and miss no event', async () => {
@@ -199,12 +199,12 @@ describe('requests', () => {
     ['KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }, true],
     ['KV/Txn', { success: [{ request_put: { key: toBase64('a') } }] }, false],
     ['Lease/LeaseGrant', { TTL: '5' }, false],
-  ])('%s %j matches the key prefix of a fault: %s', async (method, request, isMatch) => {
+  ])('%s %j is affected by a fault on the key prefix "/é/": %s', async (method, request, isMatch) => {
     await run('fail 1 /é/');
     expect(await call(method, request)).toMatchObject({ code: isMatch ? UNAVAILABLE : 0 });
   });
 
-  test('do not consume an injected failure if they are keep-alives, status requests or watches, or come from script commands', async () => {
+  test('do not count towards "fail N" if they are keep-alives, status requests or watches, or come from script commands', async () => {
     await call('Lease/LeaseGrant', { TTL: '60', ID: '7' });
     await run('fail 2\nset b 1\nget b');
     expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
@@ -216,7 +216,7 @@ describe('requests', () => {
     expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, UNAVAILABLE, 0]);
   });
 
-  test('lose their response only if they write keys and are applied', async () => {
+  test('are affected by "lose response" only if they write keys and are applied', async () => {
     await run('lose response');
     expect(await call('Lease/LeaseGrant', { TTL: '5' })).toMatchObject({ code: 0 });
     // Lease 9 does not exist, so this put fails with `NotFound` (5) and is not applied.
@@ -226,7 +226,7 @@ describe('requests', () => {
     expect(await readVersion('a')).toBe(2);
   });
 
-  test('are delayed on the clock of the store, and `reset` fails those that still wait', async () => {
+  test('are delayed in virtual time, and `reset` fails those that are still delayed', async () => {
     await run('delay 1 2s a\ndelay 1 1h b');
     const [shortDelayPut, longDelayPut] = [put('a'), put('b')];
     await readVersion('c');
@@ -239,7 +239,7 @@ describe('requests', () => {
   });
 });
 
-test('"help" lists the commands, and the error for an invalid command refers to "help" or shows the correct usage', async () => {
+test('"help" lists the commands, an unknown command refers to "help", and invalid arguments show the correct usage', async () => {
   expect((await store.run('help')).text.split('\n')).toHaveLength(TEST_SERVER_COMMANDS.length);
   for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
     expect((await store.run(command)).text).toMatch(/"help" lists/);
@@ -251,8 +251,11 @@ test('"help" lists the commands, and the error for an invalid command refers to 
 });
 
 describe('reset', () => {
-  /** Replacement scripts for the example commands that need a certain state, or more nodes than this cluster has. */
-  const SCRIPTS: Readonly<Record<string, string>> = {
+  /**
+   * Some example commands from the help need a certain state, or more nodes than this cluster has. This maps each of them to a
+   * script that the test runs instead.
+   */
+  const SCRIPT_BY_EXAMPLE: Readonly<Record<string, string>> = {
     'thaw n1': 'freeze n1\nthaw n1',
     'timeout n1': 'transfer n2\ntimeout n1',
     'partition n1 n2 | n3 n4 n5': 'partition n1 | n2 | n3',
@@ -263,7 +266,7 @@ describe('reset', () => {
     'duplicate append n1>n2': 'hold\nrun 1s\nduplicate next',
     'expire x': 'expire 7',
   };
-  const commands = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPTS[syntax] ?? syntax).filter(
+  const commands = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPT_BY_EXAMPLE[syntax] ?? syntax).filter(
     (command) => !command.startsWith('expect ') && command !== 'compact 42',
   );
 
@@ -303,7 +306,7 @@ describe('reset', () => {
     });
   });
 
-  test('keeps watches open, or ends them with the compaction error if the history is lost', async () => {
+  test('keeps watches open, unless the revision history was lost, in which case they end with the compaction error', async () => {
     const watch = await openWatch();
     await run('crash leader\nreset\nset a 1');
     await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));

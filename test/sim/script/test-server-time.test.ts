@@ -51,7 +51,7 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
 });
 
 test.each(['run', 'stop'])(
-  'a jump in time does not change whether the clock is running, after "%s"',
+  'after "%s", advancing the clock with a command does not change whether the clock is running',
   async (command) => {
     await run(`${command}\nrun 62m\nrun until leader`);
     expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
@@ -90,10 +90,10 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   expect(await hasKey('session')).toBe(false);
 });
 
-test('a renewal that arrives during a jump in time gets its response afterwards', async () => {
+test('a lease renewal that arrives while "run 1m" advances the clock is handled after that command', async () => {
   await putWithNewLease('session', '7', 3600);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  // With a node down, the jump takes long enough for the renewal to arrive.
+  // With a node down, "run 1m" takes enough real time for the renewal to arrive.
   await run('transfer n1\ncrash n3');
   const stopTimer = store.cluster.time.runEvery(1000, () => {
     stopTimer();
@@ -114,7 +114,8 @@ test('progress notifications follow the clock of the store', async () => {
   await until('the watch has three notifications', () => watch.responses.length === 4);
 });
 
-// The argument is a key, or a lease id in decimal or hexadecimal. A long number may be read either way.
+// The argument of `expire` is a key, or a lease id in decimal or hexadecimal. A 16-digit number may be either decimal or
+// hexadecimal.
 test.each([
   ['schlüssel 1', '77'],
   ['77', '77'],

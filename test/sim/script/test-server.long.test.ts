@@ -40,7 +40,10 @@ interface Controls {
 type Suite = Readonly<Record<string, (client: Etcd3, controls: Controls) => Promise<void>>>;
 
 const SUITE: Suite = {
-  'a lease expires during a jump in time, although its client renews it': async (client, { run }) => {
+  'a lease expires when the clock is advanced past its TTL, although its client has keep-alive on': async (
+    client,
+    { run },
+  ) => {
     const lease = client.lease(1800);
     const firstRenewal = new Promise<void>((resolve) => void lease.once('keepaliveSucceeded', resolve));
     await lease.put('session').value('ann');
@@ -51,7 +54,7 @@ const SUITE: Suite = {
     expect(await client.get('session').string()).toBeNull();
   },
 
-  'a lock is free once its holder has stalled': async (client, { run }) => {
+  'a lock is released when the clock is advanced past its TTL': async (client, { run }) => {
     await client.lock('job').ttl(60).acquire();
     await expect(client.lock('job').ttl(60).acquire()).rejects.toThrow(/lock/i);
     await run('run 2m');
@@ -101,7 +104,7 @@ test('an etcd test suite with leases, elections and partitions needs no sleep, a
   expect(await runSuite()).toEqual(firstRevisions);
 }, 120_000);
 
-test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock of the store does not run ahead of real time', async () => {
+test('a lease with a TTL of 5 s and keep-alive survives 10,000 puts, and virtual time does not run ahead of real time', async () => {
   const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   const [realStartMs, storeStartMs] = [performance.now(), store.cluster.time.nowMs()];
@@ -120,7 +123,7 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
 }, 120_000);
 
-test('the history survives many writes, large values and full disks, until it reaches its size limit', async () => {
+test('old revisions stay readable after many writes, large values and a full disk, until the history reaches its size limit', async () => {
   const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {

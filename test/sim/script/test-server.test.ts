@@ -87,7 +87,7 @@ test('another node leads after the leader was isolated for two seconds, and a cl
   expect(await countKeys(client, 'b')).toBe('1');
 });
 
-test('names the line that is invalid or has failed, and rejects commands from web pages', async () => {
+test('POST /do reports which script line is invalid or has failed, and rejects cross-origin requests', async () => {
   expect(await run('crash n1\ncrahs n2')).toMatch(/^400 line 2: There is no command "crahs"/);
   expect(store.cluster.node(1).state).toBe('running');
   expect(await run('expect leader\nexpect no leader\ncrash n1')).toMatch(

@@ -1,4 +1,4 @@
-/** Tests that the logs reveal whether a write without a response was committed or dropped. */
+/** Tests that the logs of the nodes show whether a write without a response was committed or dropped. */
 import { afterEach, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClientRequest } from '../../../src/sim/script/client-request.ts';

@@ -21,7 +21,7 @@ function createTempDirectory(): string {
   return folder;
 }
 
-/** Starts a cluster whose time runs at full speed. */
+/** Starts a cluster whose virtual time runs faster than the default speed. */
 async function startCluster(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ seed: 3, ...options });
   onTestFinished(() => cluster.stop());

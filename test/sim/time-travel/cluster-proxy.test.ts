@@ -11,7 +11,7 @@ import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 /** The key "a" in base64. */
 const KEY = 'YQ==';
 /** With this gRPC metadata, etcd fails a call at once if there is no leader. */
-const NEEDS_LEADER = { hasleader: 'true' };
+const REQUIRE_LEADER_METADATA = { hasleader: 'true' };
 
 async function startStore(options: Partial<TestServerOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
@@ -25,7 +25,7 @@ async function startStore(options: Partial<TestServerOptions> = {}) {
   });
   const run = async (script: string): Promise<void> =>
     expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
-  const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, NEEDS_LEADER);
+  const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, REQUIRE_LEADER_METADATA);
   // Opens a watch, and returns a function that lists the key versions that it has received.
   const watch = (headers = {}): (() => readonly number[]) => {
     const call = client.open('/etcdserverpb.Watch/Watch', headers);
@@ -48,9 +48,9 @@ const FAULTS = ['crash', 'freeze', 'isolate', 'wipe', 'restart', 'remove'].map((
 
 test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', async (fault) => {
   const { address, client, run, put, watch } = await startStore();
-  const listVersions = watch(NEEDS_LEADER);
+  const listVersions = watch(REQUIRE_LEADER_METADATA);
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '60' });
-  const renewals = client.open('/etcdserverpb.Lease/LeaseKeepAlive', NEEDS_LEADER);
+  const renewals = client.open('/etcdserverpb.Lease/LeaseKeepAlive', REQUIRE_LEADER_METADATA);
   await run(fault);
   renewals.send({ ID: '7' });
   const [health, status, putOutcome] = await Promise.all([
@@ -64,13 +64,14 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
 });
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
-  'a write in flight takes effect once and a watch sees it once, at whatever moment the fault "%s" hits the leader',
+  'a write in flight is applied once and seen once by a watch, no matter when the fault "%s" hits the leader',
   async (fault) => {
     const { store, run, put, watch } = await startStore();
     const { cluster } = store;
     const listVersions = watch();
     await put();
-    // Each round injects the fault 1 ms later after the request. The slow links spread the steps of the write over that time.
+    // Each round injects the fault `delayMs` after the request arrives. The links are slow so that the write takes several
+    // milliseconds, and the rounds hit different stages of it.
     for (const delayMs of countTo(12)) {
       for (const from of countTo(3))
         for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
@@ -114,7 +115,7 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
   },
 );
 
-test('a watch continues after the disks were full, and after its last event was compacted', async () => {
+test('a watch continues after the revision of its last event was compacted and all disks were temporarily full', async () => {
   const { client, run, put, watch } = await startStore();
   const listVersions = watch();
   await put();
@@ -143,7 +144,7 @@ test('requests get responses while a reset replaces all nodes', async () => {
   expect((await put()).code).toBe(0);
 });
 
-test('the members have the advertised URLs, or else the address that the client has dialled', async () => {
+test('the member list shows the advertised URLs, or the address that the client dialed if the advertised host is 0.0.0.0', async () => {
   const namedStore = await startStore({ name: 'main', advertisedUrls: ['http://etcd:2379'] });
   expect((await post(namedStore.address, 'cluster/member/list')).members).toMatchObject(
     ['main', 'main-2', 'main-3'].map((name) => ({ name, clientURLs: ['http://etcd:2379'] })),

@@ -1,4 +1,4 @@
-/** Tests that the real directory of a simulated disk always holds exactly the durable content of that disk. */
+/** Tests that the real directory that mirrors a simulated disk always holds exactly the durable content of that disk. */
 import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -54,12 +54,12 @@ function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(files.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
+const FILE_PATHS = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
 
 /** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
 function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File>, random: Random): void {
-  const name = at(NAMES, random.int(0, NAMES.length - 1));
-  const otherName = at(NAMES, random.int(0, NAMES.length - 1));
+  const name = at(FILE_PATHS, random.int(0, FILE_PATHS.length - 1));
+  const otherName = at(FILE_PATHS, random.int(0, FILE_PATHS.length - 1));
   const file = openFiles.get(name);
   const bytes = Uint8Array.from({ length: random.int(1, 40) }, () => random.int(0, 255));
   const operations = [
@@ -101,7 +101,7 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
   expect(readDurableFiles(reopenedDisk.fs)).toEqual(readRealFiles(path));
 });
 
-test('DiskDirectory empties a wiped directory, except for its lock', () => {
+test('DirectoryMirror empties a wiped directory, except for its lock', () => {
   const path = createTempDirectory();
   const disk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   writeFileSync(join(path, 'LOCK.1'), '');

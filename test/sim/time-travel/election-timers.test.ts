@@ -1,4 +1,7 @@
-/** Tests election timers in a simulated cluster: the command `timeout`, and runs without the extensions to the Raft paper's algorithm, such as pre-vote. */
+/**
+ * Tests the command `timeout`, which fires a node's election timer. Most of these tests switch off extensions of basic Raft, such
+ * as pre-vote.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import type { Extension } from '../../../src/sim/time-travel/api.ts';
@@ -38,7 +41,7 @@ test.each([
 });
 
 test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
-  'a shared run keeps its timeouts and extensions: %j',
+  'a shared run preserves its "timeout" commands and its Raft extensions: %j',
   async (setup) => {
     const first = await startCluster({ nodes: 3, seed: 1 });
     await first.time.restart({ nodes: 3, seed: 2, timeoutOrder: [1], ...setup });

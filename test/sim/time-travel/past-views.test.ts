@@ -1,3 +1,4 @@
+// Tests `PastViews`, which keeps earlier views of the cluster so that the user can step back through them.
 import { describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
@@ -28,7 +29,7 @@ function createPastViews(count: number, eventTimesMs: readonly number[]): PastVi
 }
 
 describe('PastViews', () => {
-  test('steps back and forward by views and by events, and ends in the present', () => {
+  test('steps back and forward by one view or to the nearest event, and returns to the present after the last event', () => {
     const past = createPastViews(10, [2, 5]);
     const backwardTimes = (['turn', 'event', 'event', 'event', 'turn'] as const).map((stepUnit) => {
       past.stepBack(stepUnit);
@@ -77,7 +78,7 @@ describe('PastViews', () => {
 
   test('discards the oldest views when it is full', () => {
     const past = createPastViews(5000, []);
-    // Without events, this goes back to the oldest view. Between 1,800 and 2,000 views are kept.
+    // There are no events, so this goes back to the oldest view. `PastViews` keeps between 1,800 and 2,000 views.
     past.stepBack('event');
     expect(past.shownView?.atMs).toBeGreaterThan(2900);
     expect(past.shownView?.atMs).toBeLessThan(3300);

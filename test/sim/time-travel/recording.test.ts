@@ -13,7 +13,7 @@ function createAction(i: number): VirtualAction {
   return { kind: 'request', node: 1 + (i % 3), id: i + 1, request, forward: true };
 }
 
-test('a recording returns the actions before a position, however many there are', () => {
+test('a recording returns all actions before a position, including across batch boundaries', () => {
   const recording = new Recording();
   const actions = Array.from({ length: 2500 }, (_, i): RecordedAction => {
     const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actionCount: i, hash: `hash ${i}` };

@@ -4,7 +4,7 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from '../../demo/lessons/start-executor.ts';
 
-test.each(['add', 'replace n3'])('a run that is abandoned during "%s" does not change the next one', async (change) => {
+test.each(['add', 'replace n3'])('a run that is abandoned during "%s" does not affect the next run', async (change) => {
   const executor = await startExecutor();
   onTestFinished(async () => {
     await executor.close();

@@ -59,8 +59,8 @@ function listRunningNodes({ nodes }: ClusterViewWithTime): unknown {
   return nodes.filter(({ state }) => state === 'running');
 }
 
-/** Returns the reason why a text is rejected. */
-async function readRejection(text: string): Promise<string> {
+/** Returns the error with which `decodeRun()` rejects the text. */
+async function getDecodeError(text: string): Promise<string> {
   try {
     await decodeRun(text);
   } catch (error) {
@@ -90,7 +90,7 @@ const SCRIPT = [
   'crash n1',
 ];
 
-describe('a run as text', () => {
+describe('a run that is encoded as text', () => {
   test('replays identically on another cluster, with all its events, and can be continued', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
     const { history } = await runCommands(first, SCRIPT);
@@ -214,7 +214,7 @@ describe('a run as text', () => {
     expect(await decodeRun(await encodeRun(run))).toEqual(run);
   });
 
-  test('can be pasted with line breaks, screen borders and the surrounding command', async () => {
+  test('can be decoded when it is pasted with line breaks, box-drawing characters and the surrounding command', async () => {
     const run = createRun({ kind: 'command', text: 'crash n1' });
     const text = await encodeRun(run);
     const lines = [text.slice(0, 20), text.slice(20, 40), text.slice(40)].map((line) => `│${line}│  `);
@@ -223,18 +223,18 @@ describe('a run as text', () => {
 
   test('is rejected with a reason if it is damaged, truncated, too new or not a run', async () => {
     const text = await encodeRun(createRun({ kind: 'heal' }));
-    expect(await readRejection('hello')).toContain('does not look like');
-    expect(await readRejection(text.slice(0, -1))).toContain('does not look like');
-    expect(await readRejection(text.replace('okv1', 'okv2'))).toContain(
+    expect(await getDecodeError('hello')).toContain('does not look like');
+    expect(await getDecodeError(text.slice(0, -1))).toContain('does not look like');
+    expect(await getDecodeError(text.replace('okv1', 'okv2'))).toContain(
       'format 2, and this version of oxide-kv knows format 1',
     );
     // This offset lies in the body, after the prefix "okv1.".
     const offset = 8;
     const otherCharacter = text[offset] === 'A' ? 'B' : 'A';
-    expect(await readRejection(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain('damaged');
-    expect(await readRejection(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
-    expect(await readRejection('x'.repeat(9_000_000))).toContain('characters');
-    expect(await readRejection(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(
+    expect(await getDecodeError(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain('damaged');
+    expect(await getDecodeError(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
+    expect(await getDecodeError('x'.repeat(9_000_000))).toContain('characters');
+    expect(await getDecodeError(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(
       'its contents are invalid',
     );
   });

@@ -51,7 +51,7 @@ describe('findViolation()', () => {
     ['Leader Completeness', 'L1 1a c1 | F1', 'X1 1a | L2 2b'],
     ['Leader Completeness', 'L1 1a | L2 2b', 'L1 1a c1 | L2 2b'],
     ['State Machine Safety', 'F1 1a a1 | F2 2b', 'X1 1a | F2 2b a1'],
-  ])('finds %s in the last frame of: %s, %s', (property, ...frames) => {
+  ])('finds a violation of %s in the last frame of: %s, %s', (property, ...frames) => {
     expect(findViolation(frames.map(parseFrame))).toMatchObject({ property, frameIndex: frames.length - 1 });
   });
 
@@ -70,7 +70,7 @@ const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 const WRITE_SCRIPT = `${ELECTION_SCRIPT}; set x 1; run 80ms`;
 const DIVERGENCE_SCRIPT = `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
 
-describe('a rule that is switched off', () => {
+describe('a mutant with one Raft rule switched off', () => {
   // The columns are the mutant, the property that it violates, the number of nodes, the script, and the message whose arrival
   // causes the violation. The message is undefined if a response to a client reveals the violation.
   test.each([
@@ -132,10 +132,10 @@ describe('a rule that is switched off', () => {
       undefined,
     ],
   ])(
-    '%s violates %s, and the same run with the rule on does not',
-    async (broken, property, nodes, script, causeMessageName) => {
+    '%s violates %s, and the same script on correct nodes does not',
+    async (mutantName, property, nodes, script, causeMessageName) => {
       const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
-      await withExecutor({ ...setup, broken }, async (executor) => {
+      await withExecutor({ ...setup, broken: mutantName }, async (executor) => {
         await runCommands(executor, `${script}; run until violated ${property}`);
         const violation = defined(executor.time.violation(), 'violation');
         const trace = executor.time.trace();
@@ -157,7 +157,7 @@ describe('a rule that is switched off', () => {
   );
 });
 
-test('conditions can refer to logs and terms', () =>
+test('script conditions can refer to logs and terms', () =>
   withExecutor({ timeoutOrder: [1, 2], extensions: [] }, async (executor) => {
     await runCommands(executor, `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run 20ms`);
     const conditionsBefore = [

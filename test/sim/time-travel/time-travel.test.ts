@@ -1,6 +1,6 @@
 /**
- * Tests undo, and actions that the user takes while viewing the past. Both replay the run up to that moment, and continue it
- * differently from there.
+ * Tests undo, and actions that the user takes while viewing the past. In both cases, the cluster replays the run up to an earlier
+ * moment and continues from there.
  */
 import { connect } from 'node:net';
 import { once } from 'node:events';
@@ -113,10 +113,10 @@ describe('TimeTravel', () => {
     await user.runAll('heal', 'run 1s', 'undo');
     expect(cluster.view().nodes).toEqual(nodes);
     const restarting = expect(user.run(`restart n${crashedId}`)).rejects.toThrow('branches off');
-    const startingViews = cluster.view().nodes;
+    const nodesDuringRestart = cluster.view().nodes;
     await user.runAll('heal', 'undo');
     await restarting;
-    expect(cluster.view().nodes).toEqual(startingViews);
+    expect(cluster.view().nodes).toEqual(nodesDuringRestart);
   });
 
   test('an action in the past continues the run from there, and discards what came later', async () => {
@@ -160,7 +160,7 @@ describe('TimeTravel', () => {
     expect(cluster.view().nodes).toEqual(nodes);
   });
 
-  test('the command "next" resolves only when its step is complete, even if a slow machine splits the step into many time slices', async () => {
+  test('the command "next" resolves only when its step is complete, even if a slow machine must yield to the event loop many times', async () => {
     const user = await User.start();
     let nowMs = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 100));
@@ -174,7 +174,7 @@ describe('TimeTravel', () => {
     }
   });
 
-  test('waiting clients get an error with the reason for the rewind, and their ports stay open', async () => {
+  test('undo fails pending requests with an error that explains why, and keeps client connections open', async () => {
     const user = await User.start({ clientPorts: true });
     const { cluster } = user;
     const address = cluster.node(1).client;
@@ -195,7 +195,7 @@ describe('TimeTravel', () => {
     expect(await user.run('get color')).toEqual({ text: 'blue' });
   });
 
-  test('a rewind restores the load, added nodes and the client history', async () => {
+  test('undo restores the workload rate, the set of nodes and the client history', async () => {
     const user = await User.start();
     const { cluster, executor } = user;
     await user.runAll('load on', 'run 500ms');

@@ -4,7 +4,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
 
-test('a long trace drops its oldest frames, but keeps those of a violation', () =>
+test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>
   withExecutor({ nodes: 5, timeoutOrder: [1, 3], extensions: [], broken: 'commits-one-short' }, async (executor) => {
     const { time } = executor;
     await runCommands(

@@ -8,6 +8,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { makeLongWhere } from '../../support/long.ts';
 import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
+/** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
 const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
 const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 
@@ -34,7 +35,7 @@ describe('a trace', () => {
     expect(tracedRun).toEqual({ hash: untracedRun?.hash, hasFrames: true });
   });
 
-  test('has complete logs without session entries, and reuses unchanged objects between frames', () =>
+  test('contains the full logs except for client session entries, and reuses unchanged objects between frames', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       await runCommands(executor, ELECTION_SCRIPT);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
@@ -63,7 +64,7 @@ describe('a trace', () => {
     }),
   );
 
-  test('tracks one message while commands hold, duplicate and drop it by its selector', () =>
+  test('keeps track of a message that commands select to hold, duplicate and drop', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       await runCommands(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
       const listPendingToN2 = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
@@ -85,7 +86,7 @@ describe('a trace', () => {
     }));
 
   test.each([1, 2])(
-    'agrees with the nodes and accounts for every message, under the faults of seed %i',
+    'matches the status of the nodes and accounts for every message, under random faults with seed %i',
     makeLongWhere(/seed 2/),
     (seed) =>
       withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {

@@ -8,14 +8,14 @@ import { Executor } from '../../../src/sim/script/executor.ts';
 import { until } from '../../cluster/support.ts';
 
 const NODES = [1, 2, 3, 4, 5];
-const students: Student[] = [];
+const users: User[] = [];
 
 afterEach(async () => {
-  for (const student of students.splice(0)) await student.stop();
+  for (const user of users.splice(0)) await user.stop();
 });
 
-/** A user who types commands, and waits for each step to end before the next one. */
-class Student {
+/** A user who types commands, and advances virtual time step by step. */
+class User {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
   readonly #executor: Executor;
@@ -27,16 +27,16 @@ class Student {
     this.#executor = new Executor(cluster);
   }
 
-  static async start(seed = 7): Promise<Student> {
+  static async start(seed = 7): Promise<User> {
     const cluster = await VirtualCluster.start({ nodes: NODES.length, seed });
-    const student = new Student(cluster);
-    students.push(student);
+    const user = new User(cluster);
+    users.push(user);
     await waitForImmediate();
-    return student;
+    return user;
   }
 
-  /** Begins each command. A command that needs time completes later, while time runs. */
-  async enter(...commands: readonly string[]): Promise<void> {
+  /** Begins each command without waiting for its result. A command that needs virtual time completes during later steps. */
+  async beginCommands(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
       const { result } = await this.#executor.begin(parseAction(command));
       this.#completedCommands.delete(command);
@@ -62,8 +62,7 @@ class Student {
     await waitForImmediate();
   }
 
-  /** Whether a command has succeeded. */
-  isDone(command: string): boolean {
+  hasSucceeded(command: string): boolean {
     return this.#completedCommands.has(command);
   }
 
@@ -78,89 +77,87 @@ function waitForImmediate(): Promise<void> {
 }
 
 /** Runs an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
-async function runLesson(student: Student): Promise<void> {
-  const { cluster } = student;
-  await student.stepUntil(() => cluster.view().leader !== 0);
+async function runFailoverScenario(user: User): Promise<void> {
+  const { cluster } = user;
+  await user.stepUntil(() => cluster.view().leader !== 0);
   const firstLeader = cluster.view().leader;
-  await student.enter('set color red');
-  await student.stepUntil(() => student.isDone('set color red'));
-  await student.enter(`crash n${firstLeader}`);
-  await student.enter('set color blue');
-  await student.stepUntil(() => student.isDone('set color blue'));
+  await user.beginCommands('set color red');
+  await user.stepUntil(() => user.hasSucceeded('set color red'));
+  await user.beginCommands(`crash n${firstLeader}`);
+  await user.beginCommands('set color blue');
+  await user.stepUntil(() => user.hasSucceeded('set color blue'));
   expect(cluster.view().leader).not.toBe(firstLeader);
-  await student.enter(`restart n${firstLeader}`);
-  await student.enter(`isolate n${firstLeader}`);
-  await student.step('turn');
-  await student.enter('heal');
-  await student.stepUntil(() =>
-    cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'),
-  );
-  await student.enter('add');
-  await student.stepUntil(() => student.isDone('add'));
+  await user.beginCommands(`restart n${firstLeader}`);
+  await user.beginCommands(`isolate n${firstLeader}`);
+  await user.step('turn');
+  await user.beginCommands('heal');
+  await user.stepUntil(() => cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'));
+  await user.beginCommands('add');
+  await user.stepUntil(() => user.hasSucceeded('add'));
 }
 
 /** Adds, removes and replaces members, while the leader crashes and restarts. */
-async function runMemberChanges(student: Student): Promise<void> {
-  const { cluster } = student;
+async function runMemberChanges(user: User): Promise<void> {
+  const { cluster } = user;
   const formatMemberRoles = (): string =>
     cluster
       .view()
       .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
       .join(', ');
-  await student.stepUntil(() => cluster.view().leader !== 0);
-  await student.enter('add');
+  await user.stepUntil(() => cluster.view().leader !== 0);
+  await user.beginCommands('add');
   expect(cluster.node(6).state).toBe('starting');
-  await student.stepUntil(() => student.isDone('add'));
+  await user.stepUntil(() => user.hasSucceeded('add'));
   expect(formatMemberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
-  await student.enter('add learner');
-  await student.stepUntil(() => student.isDone('add learner'));
+  await user.beginCommands('add learner');
+  await user.stepUntil(() => user.hasSucceeded('add learner'));
   expect(formatMemberRoles()).toContain('6 voter, 7 learner');
   const firstLeader = cluster.view().leader;
-  await student.enter(`crash n${firstLeader}`);
-  await student.enter(`restart n${firstLeader}`);
+  await user.beginCommands(`crash n${firstLeader}`);
+  await user.beginCommands(`restart n${firstLeader}`);
   expect(cluster.node(firstLeader).state).toBe('starting');
-  await student.enter('promote n7');
-  await student.stepUntil(() => student.isDone('promote n7'));
-  await student.enter('remove leader');
-  await student.stepUntil(() => student.isDone('remove leader'));
+  await user.beginCommands('promote n7');
+  await user.stepUntil(() => user.hasSucceeded('promote n7'));
+  await user.beginCommands('remove leader');
+  await user.stepUntil(() => user.hasSucceeded('remove leader'));
   expect(cluster.nodes).toHaveLength(6);
-  await student.enter('replace leader');
-  await student.stepUntil(() => student.isDone('replace leader'));
+  await user.beginCommands('replace leader');
+  await user.stepUntil(() => user.hasSucceeded('replace leader'));
   expect(formatMemberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
-  await student.enter('set color green');
-  await student.stepUntil(() => student.isDone('set color green'));
-  await student.stepUntil(() =>
+  await user.beginCommands('set color green');
+  await user.stepUntil(() => user.hasSucceeded('set color green'));
+  await user.stepUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'green'),
   );
 }
 
 describe('VirtualCluster', () => {
   test('changes its members', async () => {
-    await runMemberChanges(await Student.start());
+    await runMemberChanges(await User.start());
   });
 
   test('rejects a wiped node that tries to rejoin under its old identity', async () => {
-    const student = await Student.start();
-    const { cluster, events } = student;
-    await student.stepUntil(() => cluster.view().leader !== 0);
-    await student.enter('set color red');
-    await student.stepUntil(() => student.isDone('set color red'));
+    const user = await User.start();
+    const { cluster, events } = user;
+    await user.stepUntil(() => cluster.view().leader !== 0);
+    await user.beginCommands('set color red');
+    await user.stepUntil(() => user.hasSucceeded('set color red'));
     const wipedId = cluster.view().leader === 1 ? 2 : 1;
     await cluster.node(wipedId).wipe();
     expect(cluster.view().nodes[wipedId - 1]).toMatchObject({ state: 'crashed', status: undefined });
     void cluster.node(wipedId).restart();
-    await student.stepUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
+    await user.stepUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
     expect(cluster.view().nodes[wipedId - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
   });
 
   test('produces the same run for the same seed and commands', async () => {
-    const first = await Student.start();
-    const second = await Student.start();
-    const other = await Student.start(8);
-    await runLesson(first);
-    await runLesson(second);
-    await runLesson(other);
+    const first = await User.start();
+    const second = await User.start();
+    const other = await User.start(8);
+    await runFailoverScenario(first);
+    await runFailoverScenario(second);
+    await runFailoverScenario(other);
     expect(first.cluster.view().atMs).toBe(second.cluster.view().atMs);
     expect(first.events).toEqual(second.events);
     expect(first.cluster.hash).toBe(second.cluster.hash);
@@ -168,30 +165,30 @@ describe('VirtualCluster', () => {
   });
 
   test('elects another leader while the leader is frozen or isolated, and both old leaders rejoin', async () => {
-    const student = await Student.start();
-    const { cluster } = student;
+    const user = await User.start();
+    const { cluster } = user;
     const getLeader = (): number => cluster.view().leader;
     const getState = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
-    await student.stepUntil(() => getLeader() !== 0);
+    await user.stepUntil(() => getLeader() !== 0);
     const firstLeader = getLeader();
-    await student.enter(`freeze n${firstLeader}`);
+    await user.beginCommands(`freeze n${firstLeader}`);
     expect(getState(firstLeader)).toBe('frozen');
-    await student.stepUntil(() => getLeader() !== firstLeader);
+    await user.stepUntil(() => getLeader() !== firstLeader);
     const secondLeader = getLeader();
-    await student.enter(`thaw n${firstLeader}`);
+    await user.beginCommands(`thaw n${firstLeader}`);
     expect(getState(firstLeader)).toBe('running');
-    await student.enter(`isolate n${secondLeader}`);
-    await student.stepUntil(() => getLeader() !== secondLeader && getLeader() !== 0);
-    await student.enter('heal');
-    await student.stepUntil(() => {
+    await user.beginCommands(`isolate n${secondLeader}`);
+    await user.stepUntil(() => getLeader() !== secondLeader && getLeader() !== 0);
+    await user.beginCommands('heal');
+    await user.stepUntil(() => {
       const { nodes, term } = cluster.view();
       return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === getLeader());
     });
-    await student.enter('set color red');
-    await student.stepUntil(() => student.isDone('set color red'));
+    await user.beginCommands('set color red');
+    await user.stepUntil(() => user.hasSucceeded('set color red'));
   });
 
-  test('finishes starting in a process whose event loop has nothing else to keep it alive', () => {
+  test('finishes starting even if nothing else keeps the event loop of the process alive', () => {
     const program = new URL('../../../dist/src/sim/time-travel/virtual-cluster.js', import.meta.url);
     const script = `const { VirtualCluster } = await import('${program.href}');
       const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });
@@ -203,8 +200,8 @@ describe('VirtualCluster', () => {
     expect(output).toBe('1\n');
   });
 
-  test('advances time only between the controls `run` and `stop`', async () => {
-    const { cluster } = await Student.start();
+  test('advances time only after `control("run")` and until `control("stop")`', async () => {
+    const { cluster } = await User.start();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });
     cluster.time.control('run');
@@ -216,80 +213,81 @@ describe('VirtualCluster', () => {
   });
 });
 
-test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (fault) => {
-  const student = await Student.start();
-  const { cluster } = student;
-  await student.stepUntil(() => cluster.view().leader !== 0);
-  const { leader } = cluster.view();
-  const followerId = (leader % NODES.length) + 1;
-  const getRole = (id: number): string | undefined =>
-    cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
-  await student.stepUntil(() => getRole(followerId) === 'follower');
-  const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[fault] ?? '';
-  await student.enter(`${fault} n${leader}>n${followerId}${amount}`);
-  expect(cluster.view().links).toMatchObject([{ from: leader, to: followerId, blocked: fault === 'cut' }]);
-  // The node receives nothing from its leader, but can reach all other nodes.
-  await student.stepUntil(() => getRole(followerId) === 'preCandidate');
-  expect(cluster.view().leader).toBe(leader);
-  await student.enter(`heal n${leader}>n${followerId}`);
-  expect(cluster.view().links).toEqual([]);
-  await student.stepUntil(() => getRole(followerId) === 'follower');
-});
+test.each(['cut', 'lossy', 'slow'])(
+  'the fault "%s" affects one direction of a link, and "heal" ends it',
+  async (fault) => {
+    const user = await User.start();
+    const { cluster } = user;
+    await user.stepUntil(() => cluster.view().leader !== 0);
+    const { leader } = cluster.view();
+    const followerId = (leader % NODES.length) + 1;
+    const getRole = (id: number): string | undefined =>
+      cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
+    await user.stepUntil(() => getRole(followerId) === 'follower');
+    const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[fault] ?? '';
+    await user.beginCommands(`${fault} n${leader}>n${followerId}${amount}`);
+    expect(cluster.view().links).toMatchObject([{ from: leader, to: followerId, blocked: fault === 'cut' }]);
+    // The node receives nothing from its leader, but can reach all other nodes.
+    await user.stepUntil(() => getRole(followerId) === 'preCandidate');
+    expect(cluster.view().leader).toBe(leader);
+    await user.beginCommands(`heal n${leader}>n${followerId}`);
+    expect(cluster.view().links).toEqual([]);
+    await user.stepUntil(() => getRole(followerId) === 'follower');
+  },
+);
 
-async function startWithLeader(): Promise<{ student: Student; leader: number }> {
-  const student = await Student.start();
-  await student.stepUntil(() => student.cluster.view().leader !== 0);
-  return { student, leader: student.cluster.view().leader };
+async function startWithLeader(): Promise<{ user: User; leader: number }> {
+  const user = await User.start();
+  await user.stepUntil(() => user.cluster.view().leader !== 0);
+  return { user, leader: user.cluster.view().leader };
 }
 
 describe('hardware fault commands', () => {
   test('a leader with a slow clock is replaced', async () => {
-    const { student, leader } = await startWithLeader();
-    await student.enter(`clock n${leader} slow`);
-    await student.stepUntil(() => student.cluster.view().leader !== leader);
-    await student.enter(`clock n${leader} normal`);
-    expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
+    const { user, leader } = await startWithLeader();
+    await user.beginCommands(`clock n${leader} slow`);
+    await user.stepUntil(() => user.cluster.view().leader !== leader);
+    await user.beginCommands(`clock n${leader} normal`);
+    expect(user.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
   });
 
   test('a node with a fast clock times out although heartbeats arrive on time', async () => {
-    const { student, leader } = await startWithLeader();
+    const { user, leader } = await startWithLeader();
     const fastClockId = (leader % NODES.length) + 1;
-    await student.stepUntil(() => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader);
-    await student.enter(`clock n${fastClockId} fast`);
-    await student.stepUntil(() => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate');
-    expect(student.cluster.view().leader).toBe(leader);
+    await user.stepUntil(() => user.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader);
+    await user.beginCommands(`clock n${fastClockId} fast`);
+    await user.stepUntil(() => user.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate');
+    expect(user.cluster.view().leader).toBe(leader);
   });
 
-  test('a failing disk fails the next write only, and the node stops', async () => {
-    const { student, leader } = await startWithLeader();
-    await student.enter(`disk n${leader} failing`, `set color red via n${leader}`);
-    await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
-    await student.enter(`crash n${leader}`, `restart n${leader}`);
-    await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
-    expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
+  test("a failing disk fails one write, which puts the node's storage in the state `failed` until the node restarts", async () => {
+    const { user, leader } = await startWithLeader();
+    await user.beginCommands(`disk n${leader} failing`, `set color red via n${leader}`);
+    await user.stepUntil(() => user.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
+    await user.beginCommands(`crash n${leader}`, `restart n${leader}`);
+    await user.stepUntil(() => user.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
+    expect(user.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
 
   test('a node with a full disk waits, and continues when there is free space again', async () => {
-    const { student, leader } = await startWithLeader();
+    const { user, leader } = await startWithLeader();
     const fullDiskId = (leader % NODES.length) + 1;
-    const getStatus = () => student.cluster.view().nodes[fullDiskId - 1]?.status;
-    await student.enter(`disk n${fullDiskId} full`);
-    await student.enter('set color red');
-    await student.stepUntil(() => student.isDone('set color red') && getStatus()?.storage === 'full');
-    expect(getStatus()?.raft.durable).toBeLessThan(
-      student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
-    );
-    await student.enter(`disk n${fullDiskId} healthy`);
-    await student.stepUntil(() => getStatus()?.local.recentKeys[0]?.value === 'red');
+    const getStatus = () => user.cluster.view().nodes[fullDiskId - 1]?.status;
+    await user.beginCommands(`disk n${fullDiskId} full`);
+    await user.beginCommands('set color red');
+    await user.stepUntil(() => user.hasSucceeded('set color red') && getStatus()?.storage === 'full');
+    expect(getStatus()?.raft.durable).toBeLessThan(user.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0);
+    await user.beginCommands(`disk n${fullDiskId} healthy`);
+    await user.stepUntil(() => getStatus()?.local.recentKeys[0]?.value === 'red');
   });
 
   test('a slow disk delays a write', async () => {
-    const { student, leader } = await startWithLeader();
-    const { cluster } = student;
-    await student.enter(`disk n${leader} slow`);
+    const { user, leader } = await startWithLeader();
+    const { cluster } = user;
+    await user.beginCommands(`disk n${leader} slow`);
     const startedMs = cluster.time.nowMs();
-    await student.enter('set color red');
-    await student.stepUntil(() => student.isDone('set color red'));
+    await user.beginCommands('set color red');
+    await user.stepUntil(() => user.hasSucceeded('set color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });
 });

@@ -53,9 +53,9 @@ function write(run: VirtualRun, id: number): void {
 }
 
 /**
- * Performs writes, a crash and a partition at fixed virtual times. The writes are sent from timers, which a replay does not set.
+ * Performs writes, a crash and a partition at fixed virtual times. Timers send the writes. A replay repeats the recorded writes without these timers.
  *
- * @param firstStep the step to begin with, so that a replayed run can continue as the original did
+ * @param firstStep the step to begin with, which is not 0 if the run was replayed up to that step
  * @returns the position before each step, and the final position
  */
 function runScenario(run: VirtualRun, firstStep = 0): readonly Position[] {
@@ -106,7 +106,7 @@ describe('VirtualRun', () => {
       run.scheduler.run(i * 2);
     }
     let nowMs = 0;
-    // Each reading of the clock takes a millisecond.
+    // The mocked clock advances by one millisecond on each call.
     vi.spyOn(performance, 'now').mockImplementation(() => nowMs++);
     const setImmediateSpy = vi.spyOn(timers, 'setImmediate');
     syncBuiltinESMExports();
@@ -118,7 +118,7 @@ describe('VirtualRun', () => {
     expect(setImmediateSpy.mock.calls.length).toBeGreaterThan(run.scheduler.stepCount / 20);
   });
 
-  test('replay() rejects a position beyond the recording, and reports where a run has diverged', async () => {
+  test('replay() rejects a position beyond the end of the recording, and reports when the replay diverges from the original run', async () => {
     const run = startRun();
     runScenario(run);
     const position = run.position;

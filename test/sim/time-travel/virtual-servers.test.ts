@@ -1,4 +1,4 @@
-/** Tests external clients at the ports of a cluster in virtual time. */
+/** Tests real clients that connect to the TCP ports of a cluster that runs in virtual time. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
@@ -32,7 +32,7 @@ describe('the servers of a VirtualCluster', () => {
     expect(await client.getText('color')).toBe('red');
   });
 
-  test('reject an oversized request, and the run can still be shared', async () => {
+  test('reject an oversized request, and the recorded run can still be encoded for sharing', async () => {
     const cluster = await startCluster();
     cluster.time.control('run');
     const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
@@ -48,13 +48,13 @@ describe('the servers of a VirtualCluster', () => {
     const cluster = await startCluster();
     cluster.time.control('run');
     const server = at(cluster.nodes, 0).client;
-    const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
-    expect(await sendLine(server, addition)).toMatchObject({ status: 'ok' });
+    const addNodeRequest = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
+    expect(await sendLine(server, addNodeRequest)).toMatchObject({ status: 'ok' });
     expect(await sendLine(server, { Set: { key: 'k', value: 'v' } })).toMatchObject({ status: 'ok' });
     expect(await sendLine(server, { RemoveNode: { node_id: 4 } })).toMatchObject({ status: 'ok' });
   });
 
-  test('fail at once with `paused` while time is stopped, and clients do not retry', async () => {
+  test('reject requests at once with `paused` while virtual time is stopped, and the client does not retry', async () => {
     const cluster = await startCluster();
     cluster.time.control('run');
     await until('a leader is elected', () => cluster.view().leader !== 0);

@@ -26,7 +26,7 @@ function createWrite(seq: number, after: number, ...entries: readonly ReturnType
   };
 }
 
-/** Creates the event with which a core reports a configuration. */
+/** Creates the event that the Raft core emits when a configuration is appended, rolled back or committed. */
 const createConfigEvent = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
   ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
 
@@ -36,7 +36,7 @@ const isOneOf =
     ids.includes(id);
 
 /** Returns a function that gives the id of the request that is committed at a log index. */
-const lookUpIn = (idByIndex: Readonly<Record<number, number>>) => (index: number) => idByIndex[index];
+const createCommittedIdLookup = (idByIndex: Readonly<Record<number, number>>) => (index: number) => idByIndex[index];
 
 const createCommittedOutcome = (id: number | undefined, index: number) =>
   ({ id: id ?? 0, ok: true, kind: 'committed', index }) as const;
@@ -113,7 +113,7 @@ describe('applyPromotions()', () => {
 });
 
 describe('Replica', () => {
-  it('uses the last reported configuration, and ignores configurations that a snapshot in the same output supersedes', () => {
+  it('uses the last appended or restored configuration, unless a snapshot that is installed at the same time covers it', () => {
     const node = new Replica(1, initialConfig);
     node.handleConfigEvent(createConfigEvent(7, 'appended', 1, 2), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
@@ -133,26 +133,32 @@ describe('RequestTracker', () => {
   it('detects a read that misses entries committed before it began', () => {
     const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
-    expect(() => requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, lookUpIn({}))).toThrow(
-      'sees the log up to 6, but 7 was committed before it began',
-    );
+    expect(() =>
+      requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, createCommittedIdLookup({})),
+    ).toThrow('sees the log up to 6, but 7 was committed before it began');
   });
 
   it('detects a response that is duplicated, from another node, of the wrong kind, or contradicted by the log', () => {
     const requests = new RequestTracker();
     const [id1, id2, id3, id4] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
-    requests.recordOutcome(1, createCommittedOutcome(id1, 5), lookUpIn({ 5: 1 }));
-    expect(() => requests.recordOutcome(1, createCommittedOutcome(id1, 5), lookUpIn({ 5: 1 }))).toThrow(
+    requests.recordOutcome(1, createCommittedOutcome(id1, 5), createCommittedIdLookup({ 5: 1 }));
+    expect(() => requests.recordOutcome(1, createCommittedOutcome(id1, 5), createCommittedIdLookup({ 5: 1 }))).toThrow(
       'answered twice',
     );
-    expect(() => requests.recordOutcome(2, createCommittedOutcome(id2, 6), lookUpIn({ 6: 2 }))).toThrow(
-      'which went to n1',
+    expect(() => requests.recordOutcome(2, createCommittedOutcome(id2, 6), createCommittedIdLookup({ 6: 2 }))).toThrow(
+      'which was sent to n1',
     );
-    expect(() => requests.recordOutcome(1, createCommittedOutcome(id2, 6), lookUpIn({ 6: 9 }))).toThrow('where 9 is');
+    expect(() => requests.recordOutcome(1, createCommittedOutcome(id2, 6), createCommittedIdLookup({ 6: 9 }))).toThrow(
+      'where 9 is',
+    );
     expect(() =>
-      requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, lookUpIn({})),
+      requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, createCommittedIdLookup({})),
     ).toThrow('was answered readable');
-    requests.recordOutcome(1, { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, lookUpIn({}));
+    requests.recordOutcome(
+      1,
+      { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } },
+      createCommittedIdLookup({}),
+    );
     expect(() => requests.recordCommit(id4 ?? 0, 8)).toThrow('was rejected but is committed');
   });
 });

@@ -1,4 +1,7 @@
-/** Tests that the real log on a simulated disk and its model have the same state after the same writes and restarts. */
+/**
+ * Tests that the production log store, running on a simulated disk, has the same state as the fuzzer's in-memory model of it
+ * after the same writes and restarts.
+ */
 import { describe, expect, it } from 'vitest';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
@@ -14,11 +17,14 @@ import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { scaleIterations } from '../../../support/iterations.ts';
 
-/** The node is the only voter, so everything on its disk may be committed. */
+/** The node is the only voter, so any entry on its disk can count as committed. */
 const initialConfig = bootstrapConfig([1]);
 const WRITE_COUNT = 60;
 
-/** A node that writes the entries of randomly generated leaders, both to the model disk and to the real log. */
+/**
+ * A follower that receives random entries from a series of imaginary leaders. It writes them both to the model and to the real
+ * log.
+ */
 class Follower {
   readonly node: Replica = new Replica(1, initialConfig);
   readonly realLog: RealLog;
@@ -34,7 +40,7 @@ class Follower {
     this.node.disk.realLog = this.realLog;
   }
 
-  /** Gives the disk a write with new entries. The entries of a new leader often replace existing ones. */
+  /** Submits a write with new entries to the disk. The entries of a new leader often replace existing ones. */
   write(): void {
     const { disk, memoryLog } = this.node;
     const random = this.#random;
@@ -58,7 +64,7 @@ class Follower {
     while (disk.pendingCount > 0) disk.syncOldest();
   }
 
-  /** Saves a checkpoint of a durable entry, and compacts the log before it. */
+  /** Saves a snapshot at a random durable index, and compacts the log up to that index. */
   compact(): void {
     const { disk, memoryLog } = this.node;
     const { snapshot, log } = disk;
@@ -106,7 +112,7 @@ describe('the model of the log', () => {
     for (let seed = 1; seed <= scaleIterations(100); seed++) runRandomWrites(`real log ${seed}`);
   });
 
-  it.each(['truncates-only-in-memory', 'never-syncs'])('differs from a log with a broken safety hook: %s', (name) => {
+  it.each(['truncates-only-in-memory', 'never-syncs'])('differs from a log that has the injected bug %s', (name) => {
     const { safetyHooks } = mutantRegistry(name);
     expect(() => {
       for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
@@ -139,8 +145,8 @@ function createEntry(index: number, term: number): Entry {
 }
 
 /** The core and the log once had the following bugs. The fuzzer's `log` profile exists to find bugs like them. */
-describe('the comparison detects a log', () => {
-  it('that keeps old entries before a snapshot that conflicts with them', () => {
+describe('the comparison with the model detects a log', () => {
+  it('that keeps old entries after installing a snapshot that conflicts with them', () => {
     const { node, realLog } = new Follower('tail');
     const { disk } = node;
     const mark = { acceptedTerm: 2, index: 6 };
@@ -156,7 +162,7 @@ describe('the comparison detects a log', () => {
     expect(() => compareLogs(node, realLog.recoverFromDiskCopy())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
-  it('that stores a commit index before its entries', () => {
+  it('whose stored commit index points to an entry that is not committed', () => {
     const { node, realLog, checker } = new Follower('commit');
     const append = { after: 0, entries: [createEntry(1, 1)] };
     const write = {
@@ -179,7 +185,7 @@ describe('the comparison detects a log', () => {
 });
 
 describe('runLog()', () => {
-  it('is deterministic, and finds no violation in correct cores with correct logs', { timeout: 180_000 }, () => {
+  it('is deterministic, and finds no violation if no bug is injected', { timeout: 180_000 }, () => {
     for (let seed = 1; seed <= scaleIterations(30); seed++) {
       const { report, failure } = runLog({ seed }, mutantRegistry);
       expect(failure, `seed ${seed}`).toBeUndefined();
@@ -191,7 +197,7 @@ describe('runLog()', () => {
     ['truncates-only-in-memory', 12],
     ['never-syncs', 1],
     ['directory-without-sync', 1],
-  ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, firstSeed) => {
+  ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (broken, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
     expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);
   });

@@ -1,5 +1,6 @@
 /**
- * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare paths, and finds broken rules.
+ * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare code paths, and finds injected
+ * bugs.
  */
 import { describe, expect, it } from 'vitest';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
@@ -8,9 +9,9 @@ import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 
 const SEED_COUNT = 5;
-/** One in this many seeds runs twice. */
-const REPEATED_EVERY = 5;
-/** The runs must cover this many distinct paths, because a simulator that never reaches the rare ones proves nothing. */
+/** One in this many seeds is run a second time, to check that the result is the same. */
+const RERUN_INTERVAL = 5;
+/** The runs must cover this many distinct code paths, because a simulator that never reaches the rare ones proves nothing. */
 const PATHS_MIN = 100;
 /** A test takes a few seconds on one core, but longer on a busy machine. */
 const TIMEOUT_MS = 180_000;
@@ -37,7 +38,7 @@ describe('runCore()', () => {
         expect(failure, `seed ${seed}`).toBeUndefined();
         expect(report.isVacuous, `seed ${seed}`).toBe(false);
         expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(generateCorePlan(seed).faultPhaseMs);
-        if (seed % REPEATED_EVERY === 0) expect(runSeed(seed).report, `seed ${seed}`).toEqual(report);
+        if (seed % RERUN_INTERVAL === 0) expect(runSeed(seed).report, `seed ${seed}`).toEqual(report);
         hashes.add(report.hash);
         for (const path of report.paths) paths.add(path);
       }
@@ -73,7 +74,7 @@ describe('runCore()', () => {
   });
 });
 
-describe('broken rules are found', () => {
+describe('the simulator finds injected bugs', () => {
   it.each([
     ['half-is-a-majority', 'election safety'],
     ['replies-before-sync', 'durable before reply'],
@@ -84,7 +85,7 @@ describe('broken rules are found', () => {
     ['reads-before-its-no-op', 'linearizable read'],
     ['joint-counts-the-union', 'committed is durable'],
   ])(
-    '%s: %s',
+    'the bug %s violates "%s"',
     (broken, invariant) => {
       for (let seed = 1; seed <= 60; seed++) {
         const { failure } = runCore({ seed, broken }, mutantRegistry);
@@ -123,7 +124,7 @@ function findFailure(seed: number, drift: number): string | undefined {
 
 describe('lease reads', () => {
   it(
-    'are stale when clocks drift further than allowed, and never within the bound',
+    'can be stale if clocks drift more than `leaseDrift` allows, but not otherwise',
     () => {
       const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
       const failingSeed = seeds.find((seed) => findFailure(seed, 0) === 'linearizable read');
