@@ -7,7 +7,7 @@ import { BoltReader } from '../../src/storage/bolt-reader.ts';
 
 const PAGE_BYTES = 4096;
 
-/** Copies the parts, because the generator reuses their memory. */
+/** Copies the parts that `encodeBoltFile()` yields, because it reuses their buffers. */
 function copyParts(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
   return Array.from(parts, (part) => part && { ...part, bytes: part.bytes.slice() }).filter(
     (part) => part !== undefined,
@@ -86,13 +86,13 @@ function checkPage(file: Buffer, page: number, visitedPages: Set<number>): strin
 
 describe('encodeBoltFile()', () => {
   test.each([
-    ['no key-values', 0, 8, 0],
+    ['an empty bucket', 0, 8, 0],
     ['one key-value', 1, 8, 10],
     ['many key-values', 4000, 20, 50],
-    ['long keys, and so a deep tree', 600, 1900, 10],
+    ['long keys, which make the tree deep', 600, 1900, 10],
     ['keys longer than a page', 40, 9000, 10],
     ['values of many pages', 200, 30, 50_000],
-  ])('%s', (_, count, keyBytesMax, valueBytesMax) => {
+  ])('writes a valid file for %s', (_, count, keyBytesMax, valueBytesMax) => {
     const random = new Random(`${count}`);
     const writtenKeyValues = generateKeyValues(random, count, keyBytesMax, valueBytesMax);
     const buckets = [

@@ -1,17 +1,18 @@
 /**
- * Runs the checkpoint conformance tests on both stores, and the engine conformance tests on a tree with a background compactor.
+ * Runs the checkpoint conformance tests on `MemoryStore` and `LsmStore`, and the engine conformance tests on an LSM tree with a
+ * background compactor.
  */
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { useMoreIterations } from '../support/iterations.ts';
-import { createSubject } from './lsm/lsm-subject.ts';
+import { createEngineUnderTest } from './lsm/lsm-subject.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 
 useMoreIterations();
 
-describeVersionEngine('LsmEngine with a background compactor', (random) => createSubject(random, true), {
+describeVersionEngine('LsmEngine with a background compactor', (random) => createEngineUnderTest(random, true), {
   sequences: 60,
   steps: 300,
 });

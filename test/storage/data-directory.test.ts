@@ -62,7 +62,7 @@ describe('DataDirectory', () => {
     );
   });
 
-  test('open() works below a directory for which it has no read permission', () => {
+  test('open() succeeds even if an ancestor directory cannot be synced for lack of read permission', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('/var/data');
     fs.intercept = (call) =>
@@ -70,10 +70,10 @@ describe('DataDirectory', () => {
     expect(open(fs).isNew).toBe(true);
   });
 
-  test('open() keeps the incarnation when it reopens a directory', () => {
+  test('open() keeps the data directory id when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
-    const reopened = open(fs, { createDirectoryId: () => expect.fail('asked for another incarnation') });
+    const reopened = open(fs, { createDirectoryId: () => expect.fail('open() generated a second data directory id') });
     expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', isNew: false });
   });
 
@@ -91,8 +91,8 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     expect(open(fs, { cluster: undefined }).cluster).toBe('demo');
-    const nameless = open(fs, { path: '/nameless', cluster: undefined });
-    expect(nameless.cluster).toBeUndefined();
+    const directoryWithoutCluster = open(fs, { path: '/nameless', cluster: undefined });
+    expect(directoryWithoutCluster.cluster).toBeUndefined();
     expect(open(fs, { path: '/nameless', cluster: 'demo' }).cluster).toBeUndefined();
   });
 
@@ -109,7 +109,7 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
-  test('open() rejects a node.json that is newer, damaged or incomplete, and never overwrites it', () => {
+  test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
       ['{"format":4,"anything":true}', StorageError, /is 4, this program reads up to 3; start a later version/],
       ['{"format":3,"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
@@ -154,7 +154,7 @@ describe('DataDirectory', () => {
     expect(() => open(fs, { path: 'file' })).toThrow(StorageError);
   });
 
-  test('open() suggests a node directory when it is given the directory of a whole cluster', () => {
+  test("open() suggests a node's subdirectory when it is given the directory of a whole cluster", () => {
     const fs = new CrashFileSystem();
     for (const name of ['node-2', 'node-1']) fs.makeDirectory(`${PATH}/${name}`);
     expect(() => open(fs)).toThrow(
@@ -187,7 +187,7 @@ describe('DataDirectory', () => {
     expect(open(fs).incarnation).toBe('first');
   });
 
-  test('readIdentity() returns the owner of a directory without locking it', () => {
+  test('readIdentity() returns the cluster and the node that a directory belongs to, without locking it', () => {
     const fs = new CrashFileSystem();
     expect(readIdentity(fs, PATH)).toBeUndefined();
     open(fs);
@@ -201,7 +201,7 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
-  test('a directory opens after a power cut at any call of its creation, and keeps its incarnation if open() had returned', () => {
+  test('a directory can be opened after a power cut at any call during its creation, and keeps its id if the first open() had returned', () => {
     let powerCutCount = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
@@ -225,11 +225,11 @@ describe('DataDirectory', () => {
       }
       if (isDone) break;
     }
-    // Creation makes more than 15 calls, and each is tested with 12 seeds.
+    // Creating the directory makes more than 15 file system calls, and each is tested with 12 seeds.
     expect(powerCutCount).toBeGreaterThan(12 * 15);
   });
 
-  test('creation throws when any call fails, and succeeds on the next attempt', () => {
+  test('open() throws if any file system call fails while it creates the directory, and succeeds on the next attempt', () => {
     for (let n = 1; ; n++) {
       const fs = new CrashFileSystem();
       fs.intercept = failNthCall(n, { kind: 'error', errno: 'EIO' });

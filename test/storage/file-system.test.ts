@@ -22,7 +22,7 @@ function createTemporaryDirectory(): { readonly root: string; readonly dispose: 
 
 describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
-  // Other systems have no well-known directory that cannot be synced.
+  // Only Linux has a well-known directory that cannot be synced.
   unsyncableDirectory: process.platform === 'linux' ? '/proc/self' : '.',
   ...createTemporaryDirectory(),
 }));
@@ -96,7 +96,10 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
 }
 
-/** Creates a disk whose file `f` durably holds "old". This makes the first write call and the first sync call on that disk. */
+/**
+ * Creates a disk whose file `f` durably holds "old". This takes one write and one sync, so the next write or sync is call 2 for
+ * `failNthCall()`.
+ */
 function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
   const file = fs.open('f', 'create');
@@ -108,14 +111,14 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
 }
 
 /** Makes many unsynced writes to a file, cuts the power, and returns the contents of the file afterwards. */
-function captureImageAfterCut(seed: string): string {
+function readFileAfterPowerCut(seed: string): string {
   const { fs, file } = createDiskWithFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
   return Buffer.from(fs.crash(new Random(seed)).peekFile('f')).toString();
 }
 
 describe('CrashFileSystem', () => {
-  test('unsynced data, sizes and names are lost in the worst case and kept in the best', () => {
+  test('a power cut loses unsynced data, file sizes and directory entries in the mode `worst`, and keeps them in the mode `best`', () => {
     for (const mode of ['worst', 'best'] as const) {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('newer'), 0);
@@ -146,7 +149,7 @@ describe('CrashFileSystem', () => {
     expect([...listings].toSorted()).toEqual(['f', 'g']);
   });
 
-  test('unsynced writes are kept, lost and torn in every combination, also out of order', () => {
+  test('a power cut may keep, lose or tear each unsynced write, and may keep a later write without an earlier one', () => {
     const images = new Set<string>();
     for (let seed = 0; seed < 400; seed++) {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
@@ -174,12 +177,12 @@ describe('CrashFileSystem', () => {
     }
   });
 
-  test('equal seeds give equal disks', () => {
-    expect(captureImageAfterCut('same')).toBe(captureImageAfterCut('same'));
-    expect(captureImageAfterCut('same')).not.toBe(captureImageAfterCut('other'));
+  test('power cuts with the same seed leave the same data', () => {
+    expect(readFileAfterPowerCut('same')).toBe(readFileAfterPowerCut('same'));
+    expect(readFileAfterPowerCut('same')).not.toBe(readFileAfterPowerCut('other'));
   });
 
-  test('a power cut during a write leaves the write pending, and makes all later calls throw', () => {
+  test('a power cut during a write may keep the written data, and makes all later calls throw', () => {
     const { fs, file } = createDiskWithFile();
     fs.intercept = failNthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
@@ -206,13 +209,13 @@ describe('CrashFileSystem', () => {
     expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('old'));
   });
 
-  test('a file that is extended in advance takes space only for the bytes written to it', () => {
+  test('a file that is extended with truncate() takes space only for the bytes written to it', () => {
     const { fs, file } = createDiskWithFile();
     file.truncate(1000);
     expect([file.size(), fs.usedBytes, fs.copy().usedBytes, crashWorstCase(fs).usedBytes]).toEqual([1000, 3, 3, 3]);
   });
 
-  test('a full disk accepts part of a write into the hole at the end of a file', () => {
+  test('a full disk accepts part of a write into the sparse region at the end of a file', () => {
     const { fs, file } = createDiskWithFile();
     file.truncate(1000);
     fs.capacityBytes = 5;
@@ -224,7 +227,7 @@ describe('CrashFileSystem', () => {
     expect(fs.usedBytes).toBe(5);
   });
 
-  test('after a power cut, a file that was extended in advance has its old or its new size, and any of the writes', () => {
+  test('after a power cut, a file that was extended with truncate() has its old or its new size, and any subset of the writes', () => {
     const images = new Set<string>();
     for (let seed = 0; seed < 400; seed++) {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
@@ -240,7 +243,7 @@ describe('CrashFileSystem', () => {
       expect(images).toContain(image);
   });
 
-  test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
+  test('if a failed sync loses a truncation, truncating to the same size again does not make it durable', () => {
     // The second case first truncates to a different size, so the final truncation is a real change and becomes durable.
     for (const sizes of [[1], [2, 1]]) {
       const { fs, file } = createDiskWithFile();
@@ -268,7 +271,7 @@ describe('CrashFileSystem', () => {
   });
 });
 
-describe('files', () => {
+describe('file helpers', () => {
   test('replaceFile() leaves the old file or the new one after a power cut at any call', () => {
     let powerCuts = 0;
     for (let n = 1; ; n++) {

@@ -37,7 +37,7 @@ function verifyAll(incoming: IncomingSnapshot): string {
 }
 
 describe('IncomingSnapshot', () => {
-  test('writes only the bytes that continue those already received', () => {
+  test('writes a part only if it extends the bytes already received without a gap', () => {
     const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
     const fs = newDisk();
     const incoming = openIncoming(fs, bytes);
@@ -62,7 +62,7 @@ describe('IncomingSnapshot', () => {
   });
 
   test.each(['size', 'truncate'] as const)(
-    'leaves no file open when resuming an earlier attempt fails at %s',
+    'leaves no file open if %s() fails while it resumes an earlier transfer',
     (kind) => {
       const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
       const fs = newDisk();
@@ -74,7 +74,8 @@ describe('IncomingSnapshot', () => {
   );
 
   test('resumes after a restart or a power cut, and every byte that it keeps is correct', () => {
-    // The snapshot is a little larger than the tail that is discarded after a crash, so that some bytes can be kept.
+    // On resuming, the last `UNSYNCED_BYTES_MAX` bytes are discarded, because they may be torn. The snapshot is a little larger
+    // than that, so some bytes can be kept.
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = splitIntoSlices(bytes);
     const random = new Random('arrival');
@@ -116,7 +117,7 @@ describe('IncomingSnapshot', () => {
     }
   });
 
-  test('rejects a valid snapshot whose checksum differs from the announced one', () => {
+  test('rejects a well-formed snapshot whose checksum differs from the one that the sender announced', () => {
     const bytes = createSnapshotBytes(50);
     const identity = { ...computeIdentity(POSITION, bytes), crc32: 7 };
     const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identity);
@@ -134,7 +135,7 @@ describe('IncomingSnapshot', () => {
     });
   });
 
-  test('keeps its file on close(), and removes it once on discard()', () => {
+  test('close() keeps the file, and discard() removes it and is idempotent', () => {
     const fs = newDisk();
     const bytes = createSnapshotBytes(100);
     openIncoming(fs, bytes).close();

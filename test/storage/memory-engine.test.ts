@@ -19,13 +19,13 @@ import {
   finishWork,
 } from '../support/version-model.ts';
 
-function createSubject(): EngineSubject {
+function createEngineUnderTest(): EngineSubject {
   const engine = new MemoryEngine();
   return { engine, doBackgroundWork: () => {}, close: () => engine.clear() };
 }
 
-/** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
-function createReloadingSubject(random: Random): EngineSubject {
+/** Creates an engine that is occasionally reloaded from its own versions. Reloading must not change any read result. */
+function createReloadingEngineUnderTest(random: Random): EngineSubject {
   const engine = new MemoryEngine();
   let compactedRevision = 0;
   let iteratorCount = 0;
@@ -59,10 +59,10 @@ function createReloadingSubject(random: Random): EngineSubject {
   };
 }
 
-describeVersionEngine('MemoryEngine', createSubject, { sequences: 200, steps: 400 });
-describeEngineEquivalence('MemoryEngine and one that is reloaded', {
-  a: createSubject,
-  b: createReloadingSubject,
+describeVersionEngine('MemoryEngine', createEngineUnderTest, { sequences: 200, steps: 400 });
+describeEngineEquivalence('MemoryEngine and a MemoryEngine that is occasionally reloaded', {
+  a: createEngineUnderTest,
+  b: createReloadingEngineUnderTest,
 });
 
 /** Creates an engine with random versions, and a model with the same versions. */
@@ -93,13 +93,13 @@ function listRetained(model: FullHistoryEngine, compactedRevision: number): read
  */
 function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
   const retained: Version[] = [];
-  let successor: Version | undefined;
+  let newerVersion: Version | undefined;
   for (const version of model.changes(ALL_KEYS, 0, NOW)) {
-    if (successor?.key !== version.key) successor = undefined;
-    const isSuperseded = successor !== undefined && successor.revision <= compactedRevision;
-    if (!isSuperseded && (successor !== undefined || version.revision > compactedRevision || version.version > 0))
+    if (newerVersion?.key !== version.key) newerVersion = undefined;
+    const isSuperseded = newerVersion !== undefined && newerVersion.revision <= compactedRevision;
+    if (!isSuperseded && (newerVersion !== undefined || version.revision > compactedRevision || version.version > 0))
       retained.push(version);
-    successor = version;
+    newerVersion = version;
   }
   return retained;
 }
@@ -120,7 +120,7 @@ describe('MemoryEngine', () => {
     expect(engine.get('y', NOW)).toBeUndefined();
   });
 
-  test('doBackgroundWork() drops exactly the versions that compact() allows, and the statistics count the remaining ones', () => {
+  test('doBackgroundWork() drops exactly the versions that compact() has made obsolete, and the statistics count the remaining ones', () => {
     for (const compactedRevision of [0, 1, 100, 777, 2000]) {
       const { engine, model } = createFilledEngine('drop', 2000);
       engine.compact(compactedRevision);
@@ -154,7 +154,7 @@ describe('MemoryEngine', () => {
     expect(engine.doBackgroundWork()).toBe(false);
   });
 
-  test('an open iterator keeps its versions from being dropped, but only until it ends', () => {
+  test('the versions that an open iterator needs are not dropped until the iterator is closed', () => {
     const { engine, model } = createFilledEngine('held', 1000);
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
@@ -211,7 +211,7 @@ describe('MemoryEngine', () => {
     expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
-  test('freeze() yields empty batches while it skips many versions', () => {
+  test('freeze() yields empty batches while it skips versions that were added after the call', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     const frozen = engine.freeze();
@@ -223,7 +223,7 @@ describe('MemoryEngine', () => {
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });
 
-  test('replace() loads the versions of another engine, and ends open iterators', () => {
+  test('replace() loads the versions of another engine, and closes open iterators', () => {
     const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
@@ -244,7 +244,7 @@ describe('MemoryEngine', () => {
   test('frees the memory of dropped versions', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('There is no collector');
+    if (typeof collectGarbage !== 'function') throw new Error('gc() is not exposed');
     const measureUsedMb = (): number => {
       collectGarbage();
       const { heapUsed, external } = process.memoryUsage();
@@ -257,14 +257,14 @@ describe('MemoryEngine', () => {
       engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
     }
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
-    const fullMb = measureUsedMb();
+    const usedMbBeforeCompaction = measureUsedMb();
     engine.compact(100);
     finishWork(engine);
-    expect(fullMb - measureUsedMb()).toBeGreaterThan(90);
+    expect(usedMbBeforeCompaction - measureUsedMb()).toBeGreaterThan(90);
     expect(engine.versionCount).toBe(1);
   });
 
-  test('findCompactionRevision() returns the revision whose compaction keeps the history within the limit', () => {
+  test('findCompactionRevision() returns the revision to compact to, so that the history fits the given number of bytes', () => {
     const engine = new MemoryEngine();
     const put = (revision: number, bytes: number): void => {
       const value = 'x'.repeat(bytes);

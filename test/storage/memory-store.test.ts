@@ -78,10 +78,10 @@ describe('MemoryStore', () => {
     ])
       expect(() => openStore(createDisk(4, lines))).toThrow(/^Cannot restore checkpoint: line 2: it is out of order$/);
     for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
-      expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(/how many lines are state$/);
+      expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(/state line count$/);
   });
 
-  test('completes a checkpoint even if many steps find no version to write', () => {
+  test('completes a checkpoint that has to skip many versions that were added after it began', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
@@ -114,7 +114,7 @@ describe('MemoryStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
-    const waysToEnd = [
+    const endCheckpointFunctions = [
       (checkpoint: CheckpointWriter) => checkpoint.abort(),
       (checkpoint: CheckpointWriter) => {
         fs.intercept = () => ({ kind: 'error', errno: 'ENOSPC' });
@@ -125,7 +125,7 @@ describe('MemoryStore', () => {
         while (!checkpoint.advance());
       },
     ];
-    for (const endCheckpoint of waysToEnd) {
+    for (const endCheckpoint of endCheckpointFunctions) {
       writeRandomVersions(writer, new Random('held'), 100);
       const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
       store.engine.compact(writer.revision);

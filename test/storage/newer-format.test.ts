@@ -1,4 +1,7 @@
-/** Tests that every kind of file with a newer format is rejected with an error that names both formats and the remedy. */
+/**
+ * Tests that every kind of file is rejected if it has a newer format. The error must name the file's format and the supported
+ * one, and tell the user to upgrade.
+ */
 import { describe, expect, test } from 'vitest';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,7 @@
 /**
- * Tests the log on a real ext4 image, with power cuts and a full disk. The tests need root to mount the image, and Python to shut
- * it down as a power cut would. The shutdown loses everything that was not synced, including the journal of the file system.
+ * Tests the write-ahead log on a real ext4 image, with power cuts and a full disk. The tests need root to mount the image, and
+ * Python to force a shutdown of the file system, which simulates a power cut. The shutdown loses all unsynced data and all
+ * unflushed journal entries.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,7 +18,7 @@ import { requireKernel } from '../support/requirements.ts';
 const SHUTDOWN_SCRIPT = `import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))`;
 
-// The image is kept in memory if possible, because the tests take a minute on a busy disk.
+// The image is kept in memory if possible, because the tests would take a minute on a busy disk.
 const directory = mkdtempSync(`${existsSync('/dev/shm') ? '/dev/shm' : tmpdir()}/oxide-kv-disk-`);
 const root = `${directory}/mounted`;
 const image = `${directory}/image`;
@@ -53,11 +54,11 @@ function fillDisk(): void {
       }
 }
 
-const needsDisk = requireKernel(['truncate', 'mkfs.ext4', 'mount', 'umount', 'python3'], probeLoopDevice);
+const requiresLoopDevice = requireKernel(['truncate', 'mkfs.ext4', 'mount', 'umount', 'python3'], probeLoopDevice);
 
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-describe('Wal on a real disk', needsDisk, () => {
+describe('Wal on a real disk', requiresLoopDevice, () => {
   beforeAll(mount);
   afterAll(() => void spawnSync('umount', [root]));
 
@@ -91,7 +92,7 @@ describe('Wal on a real disk', needsDisk, () => {
     expect(lostCount).toBeGreaterThan(0);
   });
 
-  test('continues when a full disk has space again', () => {
+  test('accepts appends again once space is freed on a full disk', () => {
     const { wal } = openWal('full');
     appendText(wal, 'before');
     wal.sync();

@@ -99,7 +99,7 @@ describe('SnapshotStore', () => {
     expect(writes).toBe(Math.ceil(size / 65_536) + 1);
   });
 
-  test('save() writes in steps, changes nothing before the last step, and can be aborted', () => {
+  test('save() writes in steps, keeps the old snapshot current until the last step, and can be aborted', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, ['old']);
@@ -116,7 +116,7 @@ describe('SnapshotStore', () => {
     expect(readNewest(openStore(crashWorstCase(fs)))?.lines.length).toBe(30_000);
   });
 
-  test('save() rejects lines that could not be read back', () => {
+  test('save() rejects a line that contains a newline or a lone surrogate', () => {
     const store = openStore(newDisk());
     for (const line of ['a\nb', '\ud800']) {
       expect(() => save(store, { index: 1, term: 1 }, [line])).toThrow(/snapshot line/);
@@ -124,7 +124,7 @@ describe('SnapshotStore', () => {
     expect(readNewest(store)).toBeUndefined();
   });
 
-  test('save() keeps the snapshot with the numerically highest index', () => {
+  test('save() keeps only the snapshot with the highest index, and compares indexes as numbers', () => {
     const fs = newDisk();
     const store = openStore(fs);
     for (const index of [9, 10, 100, 1_000_000]) save(store, { index, term: 1 }, [`at ${index}`]);
@@ -161,7 +161,7 @@ describe('SnapshotStore', () => {
       }
       if (isDone) break;
     }
-    // Saving makes more than 7 calls, and each is tested with 12 seeds.
+    // Saving makes more than 7 file system calls, and each is tested with 12 seeds.
     expect(powerCuts).toBeGreaterThan(12 * 7);
   });
 
@@ -219,13 +219,13 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
     fs.overwriteFile(getSnapshotPath(6), fs.peekFile(getSnapshotPath(5)));
-    expect(() => readNewest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
+    expect(() => readNewest(store)).toThrow(/snapshot-0+6.jsonl": its header has the unexpected index 5$/);
     fs.remove(getSnapshotPath(6));
     fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('x'));
     expect(() => readNewest(store)).toThrow(/"notes.txt" does not belong there/);
   });
 
-  test('a new store removes unfinished files', () => {
+  test('opening a store removes leftover temporary files', () => {
     const fs = newDisk();
     fs.overwriteFile(`${getSnapshotPath(7)}.tmp`, encodeUtf8('{"index":7'));
     expect(readNewest(openStore(fs))).toBeUndefined();
@@ -313,7 +313,7 @@ describe('SnapshotStore', () => {
     );
   });
 
-  test('an incoming snapshot survives a restart, and is removed once a snapshot with at least its index is saved', () => {
+  test('a partly received snapshot survives a restart, and is removed once a snapshot with the same or a higher index is saved', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
@@ -327,13 +327,13 @@ describe('SnapshotStore', () => {
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.part'))).toEqual([]);
   });
 
-  test('receive() removes other incoming snapshots', () => {
+  test('receive() removes the files of other partly received snapshots', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const identity = { index: 3, term: 1, totalBytes: 9, crc32: 1 };
-    const a = store.receive(identity);
-    a.close();
-    const b = store.receive({ ...identity, crc32: 2 });
-    expect(fs.list(DIRECTORY).map((name) => `${DIRECTORY}/${name}`)).toEqual([b.path]);
+    const firstIncoming = store.receive(identity);
+    firstIncoming.close();
+    const secondIncoming = store.receive({ ...identity, crc32: 2 });
+    expect(fs.list(DIRECTORY).map((name) => `${DIRECTORY}/${name}`)).toEqual([secondIncoming.path]);
   });
 });

@@ -19,7 +19,7 @@ const VERSION: Version = {
 const TOMBSTONE: Version = { ...VERSION, created: 0, version: 0, value: '' };
 
 describe('formatVersion() and parseVersion()', () => {
-  test('round-trip every version', () => {
+  test('round-trip random versions', () => {
     const random = new Random('lines');
     const generateText = (max: number): string =>
       String.fromCharCode(...Array.from({ length: random.int(0, max) }, () => random.int(0, 255)));

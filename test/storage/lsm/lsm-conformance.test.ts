@@ -2,6 +2,6 @@
  * Runs the engine conformance tests on the LSM tree. ../conformance.long.test.ts covers background compaction and checkpoints.
  */
 import { describeVersionEngine } from '../../conformance/version-engine.ts';
-import { createSubject } from './lsm-subject.ts';
+import { createEngineUnderTest } from './lsm-subject.ts';
 
-describeVersionEngine('LsmEngine', (random) => createSubject(random, false), { sequences: 150, steps: 300 });
+describeVersionEngine('LsmEngine', (random) => createEngineUnderTest(random, false), { sequences: 150, steps: 300 });

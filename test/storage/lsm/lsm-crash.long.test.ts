@@ -1,4 +1,4 @@
-/** Tests that the tree recovers a legal state after a power cut, a disk error or a full disk at any file system call. */
+/** Tests that the LSM tree recovers a valid state after a power cut, a disk error or a full disk at any file system call. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 
@@ -43,8 +43,8 @@ const OPTIONS: LsmOptions = {
 };
 const REVISIONS_PER_ROUND = 40;
 /**
- * The average distance between the calls that are made to fail. Errors at neighbouring calls have similar effects, so only some
- * calls are tested.
+ * The tests inject errors into only about one in this many file system calls, because errors at neighbouring calls have similar
+ * effects.
  */
 const FAULT_STRIDE = 8;
 
@@ -54,7 +54,8 @@ function writeRound(engines: ConstructorParameters<typeof VersionWriter>[0], rou
 }
 
 /**
- * The files of a store with a checkpoint at index 1. Some tables are compacted, and level 0 is one table short of a compaction.
+ * The files of a store whose newest checkpoint is at index 2. Some tables are compacted, and one more table in level 0 triggers
+ * the next compaction.
  */
 const BASE_FILES: ReadonlyMap<string, string> = (() => {
   const fs = newDisk();
@@ -86,7 +87,7 @@ function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   return copy;
 }
 
-/** Another store, whose checkpoint at index 9 is sent. */
+/** The store that sends its checkpoint, at index 9, to the store under test. */
 const SENDER: LsmStore = (() => {
   const store = openStore(newDisk(), OPTIONS);
   for (let round = 0; round < 3; round++) {
@@ -112,7 +113,7 @@ const SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: 'receiving and installing',
+    name: 'receiving and installing a checkpoint',
     run: (store) => {
       const source = openSource(SENDER);
       const incoming = store.receive(getSourceIdentity(SENDER, source));
@@ -128,8 +129,8 @@ const SCENARIOS: readonly Scenario[] = [
 const RECOVERY_CACHE: Map<string, StoreContents> = new Map();
 
 /**
- * Returns the contents that a restart finds. The result is cached under a hash of the files, since most calls leave the same
- * files as the previous call.
+ * Returns the contents of the store after a restart. The result is cached under a hash of the files, because faults at
+ * neighbouring calls usually leave the same files.
  */
 function recoverCached(fs: CrashFileSystem): StoreContents {
   const filesHash = createHash('sha256')
@@ -140,17 +141,20 @@ function recoverCached(fs: CrashFileSystem): StoreContents {
   return contents;
 }
 
-/** Opens the store twice, and checks that no file is missing or left over. */
+/**
+ * Opens the store and returns its contents. Checks that no file is missing or left over, and that reopening the store changes
+ * nothing.
+ */
 function recover(fs: CrashFileSystem): StoreContents {
   const store = openStore(fs, OPTIONS);
   const contents = readContents(store);
   store.close();
   expectFilesMatchManifest(fs);
-  const image = captureFiles(fs);
+  const filesAfterRecovery = captureFiles(fs);
   const reopenedStore = openStore(fs, OPTIONS);
   expect(JSON.stringify(readContents(reopenedStore))).toBe(JSON.stringify(contents));
   reopenedStore.close();
-  expect(captureFiles(fs)).toEqual(image);
+  expect(captureFiles(fs)).toEqual(filesAfterRecovery);
   expect(fs.openFileCount).toBe(0);
   return contents;
 }
@@ -170,7 +174,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     return { contents, calls: fs.callCount };
   })();
 
-  /** The state at the start of a flush, when all versions are put and none of them is durable. */
+  /** The contents at the start of a flush, when the new versions are in the memtable but not yet durable. */
   const unflushedContents = (() => {
     const store = openStore(createBaseDisk(), OPTIONS);
     writeRound([store.engine], 3);
@@ -249,7 +253,10 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   });
 });
 
-/** Runs random flushes, compactions, restarts, power cuts and installations on a tree, and compares it with a model. */
+/**
+ * Runs random flushes, compactions, restarts, power cuts and checkpoint installations on an LSM tree, and compares it with a
+ * model.
+ */
 function runRandomOperations(seed: string): {
   readonly restarts: number;
   readonly installs: number;
@@ -257,10 +264,10 @@ function runRandomOperations(seed: string): {
 } {
   const random = new Random(seed);
   const options = randomOptions(random);
-  const isBackground = random.chance(0.3);
+  const useBackgroundCompactor = random.chance(0.3);
   let fs = newDisk();
   let compactor = new ManualCompactor(fs);
-  let store = openStore(fs, options, isBackground ? compactor : undefined);
+  let store = openStore(fs, options, useBackgroundCompactor ? compactor : undefined);
   let model = new FullHistoryEngine();
   let writer = new VersionWriter([store.engine, model]);
   let durable = { versions: 0, index: 0, revision: 0 };
@@ -275,7 +282,7 @@ function runRandomOperations(seed: string): {
   const reopen = (disk: CrashFileSystem): void => {
     fs = disk;
     compactor = new ManualCompactor(fs);
-    store = openStore(fs, options, isBackground ? compactor : undefined);
+    store = openStore(fs, options, useBackgroundCompactor ? compactor : undefined);
     const durableVersions = model.versions.slice(0, durable.versions);
     model = new FullHistoryEngine();
     model.versions.push(...durableVersions);
@@ -338,7 +345,7 @@ test('a tree returns the same read results as the model throughout random operat
       total.installs += installs;
       total.checks += checks;
     } catch (error) {
-      throw new Error(`In ${seed}`, { cause: error });
+      throw new Error(`The run with seed ${seed} failed`, { cause: error });
     }
   }
   expect(total.restarts).toBeGreaterThan(runCount);

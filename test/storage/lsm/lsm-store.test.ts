@@ -1,4 +1,4 @@
-/** Tests the tree as a whole: which files it keeps, when it deletes them, and which errors it reports. */
+/** Tests the LSM store as a whole: which files it keeps, when it deletes them, and which errors it reports. */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -57,24 +57,24 @@ describe('LsmStore', () => {
     const contents = readContents(store);
     store.close();
     expectFilesMatchManifest(fs);
-    const image = captureFiles(fs);
+    const filesBefore = captureFiles(fs);
     for (let i = 0; i < 3; i++) {
       const reopenedStore = openStore(fs);
       expect(readContents(reopenedStore)).toEqual(contents);
       reopenedStore.close();
-      expect(captureFiles(fs)).toEqual(image);
+      expect(captureFiles(fs)).toEqual(filesBefore);
     }
     expect(fs.openFileCount).toBe(0);
   });
 
-  test('opening removes orphans and temporary files, and rejects foreign files', () => {
+  test('opening removes temporary files and files that the manifest does not name, and rejects unrelated files', () => {
     const { fs, store } = createFilledStore();
     store.close();
-    const image = captureFiles(fs);
+    const filesBefore = captureFiles(fs);
     for (const name of ['000900.sst', '000901.state', 'MANIFEST-000099', 'CURRENT.tmp', 'incoming-x.part', '.DS_Store'])
       fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
-    expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
+    expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...filesBefore]));
     fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
@@ -114,7 +114,7 @@ describe('LsmStore', () => {
     expect(fs.list(DIRECTORY)).not.toContain(files[0]);
   });
 
-  test('reports a missing file of the tree', () => {
+  test('opening fails if a table or the state file is missing', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const names = fs.list(DIRECTORY).filter((file) => /sst|state/.test(file));
@@ -126,7 +126,7 @@ describe('LsmStore', () => {
     }
   });
 
-  test('opening reads no table', () => {
+  test('opening the store does not read any table', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const openedPaths: string[] = [];
@@ -139,7 +139,8 @@ describe('LsmStore', () => {
       'data/lsm/CURRENT',
       'data/lsm/MANIFEST-n',
       'data/lsm/MANIFEST-n',
-      // The manifest is opened here only to reserve a file descriptor.
+      // The manifest is opened a third time only to reserve a file descriptor, so that tables can still be read when descriptors
+      // run out.
       'data/lsm/MANIFEST-n',
       'data/lsm/n.state',
     ]);
@@ -181,8 +182,8 @@ describe('LsmStore', () => {
 });
 
 /**
- * Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. With
- * `shouldSaveCompactedRevision`, a checkpoint makes the new compacted revision durable.
+ * Creates a store whose puts and deletes are all flushed, and compacts its history up to its last revision. If
+ * `shouldSaveCompactedRevision` is true, a checkpoint then makes the new compacted revision durable.
  */
 function createCompactedStore(shouldSaveCompactedRevision: boolean) {
   const { store, writer, model, fs, index } = createFilledStore(TINY_OPTIONS, { keys: 30 });
@@ -216,7 +217,7 @@ describe('history', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('is kept until a checkpoint has saved the new compacted revision, because a restart may read the history again', () => {
+  test('is kept until a checkpoint has saved the new compacted revision, because a restart would revert to the old one', () => {
     const { store, fs, countBeforeWork, countVersions } = createCompactedStore(false);
     expect(countVersions()).toBe(countBeforeWork);
     const results = collectResults(store.engine);
@@ -241,7 +242,7 @@ describe('history', () => {
 });
 
 describe('back-pressure', () => {
-  test('a full memtable makes a checkpoint due, and writes slow down and then stall as the memtable or level 0 grows', () => {
+  test('a full memtable makes a checkpoint due, and the write pressure rises to 100% as the memtable or level 0 grows', () => {
     const store = openStore(newDisk());
     const writer = new VersionWriter([store.engine]);
     const fillMemtable = (bytes: number): void => {
@@ -282,7 +283,7 @@ describe('back-pressure', () => {
     const model = new FullHistoryEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
-    const resultsAtBegin = collectResults(store.engine);
+    const resultsAtCheckpoint = collectResults(store.engine);
     const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, ['x']);
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newestCheckpoint).toBeUndefined();
@@ -291,7 +292,7 @@ describe('back-pressure', () => {
     expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtBegin);
+    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtCheckpoint);
   });
 
   test('if a put forces a flush and that flush fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -341,9 +342,9 @@ describe('compaction', () => {
       expect((calls += 1)).toBeLessThan(1000);
     }
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
-    // After a failure, the compaction backs off for 64 calls.
+    // After a failure, the compaction is retried only after 64 calls of `doBackgroundWork()`.
     for (let i = 0; i < 63; i++) expect(store.engine.doBackgroundWork()).toBe(false);
-    // Reading the history sorts it on disk, which needs free space.
+    // `collectResults()` reads the history, which is sorted in temporary files and so needs free space.
     fs.capacityBytes = Infinity;
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     const compactionsBefore = getLsmStats(store).compactionsDone;
@@ -379,7 +380,7 @@ describe('compaction', () => {
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
   });
 
-  test('an iterator keeps the tables that it reads until it ends', () => {
+  test('does not delete the tables that an open iterator reads until the iterator is done', () => {
     const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
     const expected = Array.from(model.scan(ALL_KEYS, revision), describeVersion);
@@ -397,7 +398,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('deletes files that are created and replaced while a checkpoint is being sent', () => {
+  test('deletes the files that were both created and superseded while an older checkpoint is open for sending', () => {
     const { fs, store, writer, random, index } = createFilledStore();
     const initialFiles = fs.list(DIRECTORY);
     const source = store.openSource();
@@ -416,7 +417,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('in the background: doBackgroundWork() returns false while the job runs, and commits the result once the job has finished', () => {
+  test('with a background compactor, doBackgroundWork() returns false while the job runs, and commits the result once the job has finished', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     const store = openStore(fs, TINY_OPTIONS, compactor);
@@ -436,7 +437,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('in the background: a job that ends after the tree was replaced or closed changes nothing and leaves no files', () => {
+  test('with a background compactor, a job that finishes after the tree was replaced or closed changes nothing and leaves no files', () => {
     for (const kind of ['install', 'close'] as const) {
       const fs = newDisk();
       const compactor = new ManualCompactor(fs);
@@ -460,7 +461,7 @@ describe('compaction', () => {
     }
   });
 
-  test('in the background: the file numbers of a job are not reused after a restart', () => {
+  test('with a background compactor, the file numbers reserved for a job are not reused after a restart', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     let store = openStore(fs, TINY_OPTIONS, compactor);

@@ -4,10 +4,13 @@ import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
 import type { EngineSubject } from '../../support/version-model.ts';
 import { ManualCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
 
-/** Creates a subject that randomly flushes and compacts, pauses both midway, and aborts flushes. */
-export function createSubject(random: Random, isBackground: boolean): EngineSubject {
+/**
+ * Creates an LSM engine whose background work is random. It flushes and compacts, sometimes pauses either midway, and sometimes
+ * aborts a flush.
+ */
+export function createEngineUnderTest(random: Random, useBackgroundCompactor: boolean): EngineSubject {
   const fs = newDisk();
-  const compactor = isBackground ? new ManualCompactor(fs) : undefined;
+  const compactor = useBackgroundCompactor ? new ManualCompactor(fs) : undefined;
   const store = openStore(fs, randomOptions(random), compactor);
   let index = 0;
   let writer: CheckpointWriter | undefined;

@@ -1,4 +1,7 @@
-/** Helpers for the tests of the LSM tree, including unusual size options and checks of its directory. */
+/**
+ * Helpers for the tests of the LSM tree. They create stores with very small or random size limits, and check which files a store
+ * keeps.
+ */
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -41,7 +44,7 @@ export const TINY_OPTIONS: LsmOptions = {
   openTablesMax: 3,
 };
 
-/** Generates sizes that range from extreme to realistic. */
+/** Generates options whose size limits range from extremely small to realistic. */
 export function randomOptions(random: Random): LsmOptions {
   const level0CompactionTrigger = random.int(1, 4);
   return {
@@ -94,7 +97,7 @@ export function captureFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   );
 }
 
-/** Lists the files that the manifest allows in the directory. The store must be closed. */
+/** Lists the files that the directory should contain according to the manifest. The store must be closed. */
 export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
@@ -153,7 +156,7 @@ export class ManualCompactor implements Compactor {
   }
 }
 
-/** Creates the description of a table, for tests that need no files. */
+/** Creates the metadata of a table, for tests that need no files. */
 export function createTableMeta(number: number, overrides: Partial<TableMeta> = {}): TableMeta {
   return {
     number,
@@ -177,7 +180,7 @@ export type LsmStats = Extract<EngineStats, { readonly kind: 'lsm' }>;
 
 export function getLsmStats(store: LsmStore): LsmStats {
   const { stats } = store.engine;
-  return stats.kind === 'lsm' ? stats : expect.fail('not a tree');
+  return stats.kind === 'lsm' ? stats : expect.fail('the engine is not an LSM engine');
 }
 
 export function countTablesPerLevel(store: LsmStore): readonly number[] {

@@ -1,4 +1,7 @@
-/** Tests sending checkpoints of the LSM tree from one disk to another. A source reads a checkpoint for sending. */
+/**
+ * Tests sending checkpoints of the LSM tree from one disk to another. The sender reads its checkpoint as a stream of bytes
+ * through the object that `openSource()` returns, the checkpoint source.
+ */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -48,7 +51,7 @@ describe('sending and receiving', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
+  test('a checkpoint source reads no file when it is opened, and throws instead of sending damaged bytes', () => {
     const { fs, store } = createFilledStore();
     const intactSource = openSource(store);
     const streamBytes = Buffer.concat(readParts(intactSource).map(([, bytes]) => bytes));
@@ -81,7 +84,7 @@ describe('sending and receiving', () => {
     expect(sentBytes).toBeLessThan(streamBytes.length);
   });
 
-  test('a source reads each file once when sending in order, and returns the same bytes again from any offset', () => {
+  test('a checkpoint source reads each file only once during a sequential transfer, and can reread the stream from any offset', () => {
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     const readPaths: string[] = [];
@@ -104,7 +107,7 @@ describe('sending and receiving', () => {
     store.close();
   });
 
-  test('a source does not send bytes that have changed since they were verified', () => {
+  test('a checkpoint source does not send bytes that have changed on disk since it verified them', () => {
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     readParts(source);
@@ -120,7 +123,7 @@ describe('sending and receiving', () => {
     store.close();
   });
 
-  test('accepts a header that arrives in pieces', () => {
+  test('the receiver accepts a stream header that arrives in several parts', () => {
     const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
     const source = openSource(sender);
     const fs = newDisk();
@@ -143,8 +146,8 @@ describe('sending and receiving', () => {
   test.each([
     ['a header that consists of zeros', (bytes: Uint8Array) => bytes.fill(0)],
     // Bytes 12 to 15 hold the length of the header's JSON.
-    ['a header that claims to be huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
-    ['a header that claims to be empty', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
+    ['a header whose length field is huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
+    ['a header whose length field is zero', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
   ])('%s is rejected, and leaves no files', (_name, corrupt) => {
     const sender = createFilledStore().store;
     const source = openSource(sender);
@@ -180,7 +183,7 @@ describe('sending and receiving', () => {
     expect(new Set(fs.list(DIRECTORY))).toEqual(filesBefore);
   });
 
-  test('a complete transfer survives a restart, and only its last file is received again', () => {
+  test('a checkpoint that was received but not installed survives a restart, and only its last file is received again', () => {
     const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
     const source = openSource(sender);
     const identity = getSourceIdentity(sender, source);
@@ -192,7 +195,7 @@ describe('sending and receiving', () => {
     const countTableFiles = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
     const receivedTableCount = countTableFiles();
     store = openStore(fs);
-    // The file numbers of the incoming checkpoint must not be reused in the meantime.
+    // The store flushes a table of its own in the meantime, which must not take a file number of the incoming checkpoint.
     writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     saveCheckpoint(store, { index: 1, term: 1 });
     expect(countTableFiles()).toBe(receivedTableCount + 1);
@@ -221,7 +224,7 @@ describe('sending and receiving', () => {
     expect(senderFs.list(DIRECTORY).length).toBeGreaterThan(0);
   });
 
-  test('a source keeps its files until it is closed', () => {
+  test('the files of a checkpoint are not deleted until its source is closed', () => {
     const { fs, store, writer, random, index } = createFilledStore();
     const source = openSource(store);
     for (let i = 1; i < 8; i++) {
@@ -237,7 +240,7 @@ describe('sending and receiving', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('a source that is closed after its store leaves its files for the next opening to remove', () => {
+  test('closing a checkpoint source after its store deletes no files, and reopening the store removes the obsolete ones', () => {
     const { fs, store, writer, random, index } = createFilledStore();
     const source = openSource(store);
     writeRandomVersions(writer, random, { count: 60 });

@@ -93,7 +93,7 @@ function countEdits(fs: CrashFileSystem): number {
 }
 
 describe('Manifest', () => {
-  test('returns the appended edits, whether they span one file or many', () => {
+  test('recovers the appended edits, however often the manifest file is rewritten', () => {
     for (const editBytesMax of [1, 700, 1_000_000]) {
       let fs = createEmptyDisk();
       for (let n = 1; n <= 6; n++) {
@@ -129,10 +129,12 @@ describe('Manifest', () => {
     const manifest = openManifest(createEmptyDisk());
     manifest.append(createEdit(1));
     expect(() => manifest.append({ added: [], removed: [77], nextNumber: 9 })).toThrow('removes table 77');
-    expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow('moves the next number back');
+    expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow('moves the next file number back');
     expect(() => manifest.append({ ...createEdit(2), nextNumber: 4 })).toThrow('the next free file number is 4');
     manifest.append(createEdit(2));
-    expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow('horizon back');
+    expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow(
+      'compacted revision back',
+    );
     expect(manifest.state).toEqual(STATES[2]);
   });
 
@@ -151,7 +153,7 @@ describe('Manifest', () => {
     );
   });
 
-  test('starts over after an interrupted first start, but reports a lost CURRENT as corruption', () => {
+  test('starts empty if the creation of the first manifest was interrupted, but reports corruption if an existing store has lost CURRENT', () => {
     const files = readFiles(writeManifest(0));
     const manifest = files.get('MANIFEST-000001') ?? expect.fail();
     const tornFiles = new Map([
@@ -185,8 +187,8 @@ describe('Manifest', () => {
 describe('parseEdit()', () => {
   test('reads what formatEdit() wrote', () => {
     for (const state of STATES) {
-      for (const each of [createFullEdit(state), createEdit(3)])
-        expect(parseEdit(formatEdit(each))).toEqual({ kind: 'edit', edit: each });
+      for (const edit of [createFullEdit(state), createEdit(3)])
+        expect(parseEdit(formatEdit(edit))).toEqual({ kind: 'edit', edit: edit });
     }
   });
 
@@ -218,7 +220,7 @@ describe('parseEdit()', () => {
   });
 });
 
-describe('Manifest, damaged', () => {
+describe('Manifest with damaged files', () => {
   let files: ReadonlyMap<string, Uint8Array>;
   beforeAll(() => {
     files = readFiles(writeManifest(2));
@@ -243,7 +245,7 @@ describe('Manifest, damaged', () => {
       }
     }
     // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only flips in the
-    // last sync mark are harmless. No later record proves that this mark was durable, so damage to it looks like a torn write.
+    // last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
     expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(15 * 8));
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
@@ -277,7 +279,7 @@ describe('Manifest, damaged', () => {
   });
 });
 
-/** Appends edits until a fault stops it. Returns how many edits are certainly durable. */
+/** Appends edits up to the sixth, and stops early if a fault occurs. Returns how many edits are certainly durable. */
 function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, firstEdit = 1): number {
   let durableCount = firstEdit - 1;
   try {
@@ -293,7 +295,7 @@ function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, firstEdit =
   return durableCount;
 }
 
-describe('Manifest, power cuts and failures', () => {
+describe('Manifest with power cuts and disk errors', () => {
   const FAULTS: readonly Fault[] = [
     { kind: 'powerCut' },
     { kind: 'error', errno: 'EIO' },
@@ -302,11 +304,11 @@ describe('Manifest, power cuts and failures', () => {
   ];
 
   test.each(FAULTS)(
-    '%o at any call leaves the last completed edit or the one in progress, and the result is durable',
+    'after %o at any call, recovery finds the completed edits and possibly the one in progress, and makes them durable',
     makeLongWhere(/errno/),
     (fault) => {
       for (const editBytesMax of [1, 700, 1_000_000]) {
-        for (let n = 1, calls = Infinity; n <= calls; n++) {
+        for (let n = 1, totalCallCount = Infinity; n <= totalCallCount; n++) {
           for (let seed = 0; seed < 4; seed++) {
             const fs = createEmptyDisk();
             const initialCalls = fs.callCount;
@@ -317,12 +319,12 @@ describe('Manifest, power cuts and failures', () => {
               return injectFault(call);
             };
             const durableCount = appendUntilFault(fs, editBytesMax);
-            if (durableCount === 6) calls = Math.min(calls, fs.callCount - initialCalls);
+            if (durableCount === 6) totalCallCount = Math.min(totalCallCount, fs.callCount - initialCalls);
             fs.intercept = undefined;
             const random = new Random(`${n}/${seed}`);
-            const isRestart = seed === 2 && fault.kind !== 'powerCut';
+            const isRestartWithoutPowerCut = seed === 2 && fault.kind !== 'powerCut';
             const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
-            const recoveredFs = isRestart ? fs : fs.crash(random, mode);
+            const recoveredFs = isRestartWithoutPowerCut ? fs : fs.crash(random, mode);
             const editCount = countEdits(recoveredFs);
             if (editCount !== durableCount && editCount !== durableCount + 1)
               expect.fail(`call ${n}, seed ${seed}: recovered ${editCount} edits, but ${durableCount} were durable`);

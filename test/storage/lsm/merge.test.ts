@@ -10,8 +10,8 @@ import { randomBelow, compareRunOrder, put, tombstone } from './table-support.ts
 /** A run (a sorted sequence of versions) that records how far it was read and whether it was closed. */
 class TrackedRun implements Run {
   readonly #versions: Iterator<Version>;
-  reads = 0;
-  isEnded = false;
+  readCount = 0;
+  isClosed = false;
 
   constructor(versions: readonly Version[]) {
     this.#versions = versions.values();
@@ -22,12 +22,12 @@ class TrackedRun implements Run {
   }
 
   next(): IteratorResult<Version> {
-    this.reads++;
+    this.readCount++;
     return this.#versions.next();
   }
 
   return(): IteratorResult<Version> {
-    this.isEnded = true;
+    this.isClosed = true;
     return { done: true, value: undefined };
   }
 }
@@ -92,13 +92,13 @@ describe('mergeRuns()', () => {
     expect([...mergeRuns([[older].values(), [newer].values()])]).toEqual([older]);
   });
 
-  test('reads no further than it must', () => {
+  test('reads from the runs lazily', () => {
     const runs = [new TrackedRun([put('a', 1), put('c', 3)]), new TrackedRun([put('b', 2), put('d', 4)])];
     const merged = mergeRuns(runs);
     merged.next();
-    expect(runs.map(({ reads }) => reads)).toEqual([1, 1]);
+    expect(runs.map(({ readCount }) => readCount)).toEqual([1, 1]);
     merged.next();
-    expect(runs.map(({ reads }) => reads)).toEqual([2, 1]);
+    expect(runs.map(({ readCount }) => readCount)).toEqual([2, 1]);
   });
 
   test('closing the merged iterator closes all runs, and it yields nothing more', () => {
@@ -106,7 +106,7 @@ describe('mergeRuns()', () => {
     const merged = mergeRuns(runs);
     merged.next();
     merged.return?.();
-    expect(runs.map(({ isEnded }) => isEnded)).toEqual([true, true, true]);
+    expect(runs.map(({ isClosed }) => isClosed)).toEqual([true, true, true]);
     expect(merged.next().done).toBe(true);
   });
 
@@ -119,7 +119,7 @@ describe('mergeRuns()', () => {
       [Symbol.iterator]: () => failingRun,
     };
     expect(() => mergeRuns([healthyRun, failingRun]).next()).toThrow('the disk is gone');
-    expect(healthyRun.isEnded).toBe(true);
+    expect(healthyRun.isClosed).toBe(true);
   });
 });
 
@@ -139,12 +139,12 @@ describe('filterVisible()', () => {
     const visible = filterVisible(inner, 9);
     visible.next();
     visible.return?.();
-    expect(inner.isEnded).toBe(true);
+    expect(inner.isClosed).toBe(true);
   });
 });
 
 describe('dropCompacted()', () => {
-  test('keeps the versions above the compacted revision and the newest one at or below it, but drops that one at the deepest level if it is a tombstone', () => {
+  test('keeps the versions above the compacted revision, and the newest one at or below it unless that is a tombstone at the deepest level', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = generateRuns(random);
@@ -156,7 +156,7 @@ describe('dropCompacted()', () => {
     }
   });
 
-  test('changes no read at or above the compacted revision', () => {
+  test('does not change the result of any read at or above the compacted revision', () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = new Random(seed);
       const { all } = generateRuns(random);
@@ -173,6 +173,6 @@ describe('dropCompacted()', () => {
     const kept = dropCompacted(inner, 1, true);
     kept.next();
     kept.return?.();
-    expect(inner.isEnded).toBe(true);
+    expect(inner.isClosed).toBe(true);
   });
 });

@@ -29,11 +29,13 @@ const OPTIONS: LsmOptions = {
 const TABLE_BYTES = OPTIONS.tableBytesMax;
 
 /**
- * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table has its number and key
- * range. Optional fields follow: its size in bytes (default 100), its range of revisions (default: its number), `o` with the
- * number of its 10 versions that are obsolete (default 0), and `h` with the horizon at which it was written (default 0).
+ * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table is written as its file
+ * number and its key range. These optional fields may follow:
  *
- * The horizon is the compacted revision. History before it may be dropped.
+ * - `900`: the size in bytes (default 100).
+ * - `1..7`: the range of revisions (default: only the revision that equals the file number).
+ * - `o5`: how many of the table's 10 versions are obsolete (default 0).
+ * - `h3`: the compacted revision at the time when the table was written (default 0).
  */
 function parseLevels(text: string): Levels {
   const added: LevelTable[] = [];
@@ -74,7 +76,10 @@ interface Case {
   readonly horizon?: number;
   /** For each level, the last key that was compacted from it. */
   readonly cursors?: readonly (string | undefined)[];
-  /** The plan as `formatPlan` writes it: the reason, the input tables, the target level, and the flags. */
+  /**
+   * The plan as `formatPlan` writes it: the reason, the input tables, the target level, and two flags. "deepest" means that no
+   * deeper level has these keys, so tombstones may be dropped. "move" means that the table moves down without being rewritten.
+   */
   readonly expected: string;
 }
 
@@ -82,7 +87,7 @@ const CASES: readonly Case[] = [
   { name: 'picks nothing in an empty tree', levels: '', expected: 'nothing' },
   { name: 'picks nothing while level 0 has too few tables', levels: 'L0: 1[a-z]', expected: 'nothing' },
   {
-    name: 'picks all of level 0, newest first, and the level 1 tables that it overlaps',
+    name: 'picks all of level 0, newest first, and the overlapping tables of level 1',
     levels: 'L0: 7[a-c] 8[e-f]\nL1: 1[a-b] 2[d-d] 3[g-h]',
     expected: 'level 0: L0:8 L0:7 L1:1 L1:2 → L1 deepest',
   },
@@ -112,13 +117,13 @@ const CASES: readonly Case[] = [
     expected: 'size: L1:1 → L2 deepest move',
   },
   {
-    name: 'merges the table after the cursor with the tables that it overlaps',
+    name: 'merges the first table after the last compacted key with the tables that it overlaps',
     levels: 'L1: 1[a-b 150] 2[c-f 151]\nL2: 3[a-d] 4[e-g] 5[h-i]',
     cursors: [undefined, 'b'],
     expected: 'size: L1:2 L2:3 L2:4 → L2 deepest',
   },
   {
-    name: 'wraps around to the first table when the cursor is at the last one',
+    name: 'wraps around to the first table when the last compacted key is in the last table',
     levels: 'L1: 1[a-b 150] 2[c-f 151]\nL2: 3[a-d]',
     cursors: [undefined, 'f'],
     expected: 'size: L1:1 L2:3 → L2 deepest',
@@ -129,7 +134,7 @@ const CASES: readonly Case[] = [
     expected: 'size: L1:1 L1:2 L2:4 → L2 deepest',
   },
   {
-    name: 'includes a table only once if two adjacent inputs overlap it',
+    name: 'includes a table of the next level only once, even if two adjacent inputs overlap it',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 150] 6[g-h 150]\nL2: 4[a-d] 5[e-g]',
     cursors: [undefined, 'd'],
     expected: 'size: L1:3 L1:6 L2:5 → L2 deepest',
@@ -140,12 +145,12 @@ const CASES: readonly Case[] = [
     expected: 'size: L1:1 L2:4 → L2 deepest',
   },
   {
-    name: 'moves a table that overlaps nothing without its neighbours',
+    name: 'moves a table down on its own if it overlaps nothing in the next level',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 151]\nL2: 5[e-g]',
     expected: 'size: L1:1 → L2 deepest move',
   },
   {
-    name: 'limits the size of a merge, so that it does not delay level 0 for long',
+    name: 'limits the size of a merge, so that a compaction of level 0 does not have to wait long',
     levels: `L1: 1[a-b ${5 * TABLE_BYTES}] 2[c-d ${2 * TABLE_BYTES}] 3[e-f ${TABLE_BYTES}]\nL2: 4[a-b ${5 * TABLE_BYTES}] 5[c-g ${5 * TABLE_BYTES}]`,
     expected: 'size: L1:1 L2:4 → L2 deepest',
   },
@@ -165,12 +170,12 @@ const CASES: readonly Case[] = [
     expected: 'level 0: L0:9 L0:8 L0:7 L1:1 → L1 deepest',
   },
   {
-    name: 'prefers level 0 if writes are about to stall on it',
+    name: 'prefers level 0 if it is so full that writes are about to stall',
     levels: 'L0: 6[a-c] 7[a-c] 8[e-f] 9[e-f]\nL1: 1[a-b 9000]',
     expected: 'level 0: L0:9 L0:8 L0:7 L0:6 L1:1 → L1 deepest',
   },
   {
-    name: 'allows each level ten times the size of the previous one',
+    name: 'gives each level a size limit ten times that of the previous level',
     levels: 'L2: 1[a-b 2999]',
     expected: 'nothing',
   },
@@ -180,18 +185,18 @@ const CASES: readonly Case[] = [
     expected: 'nothing',
   },
   {
-    name: 'ignores obsolete versions above the horizon',
+    name: 'ignores obsolete versions above the compacted revision',
     levels: 'L2: 1[a-b 1..100 o9]',
     expected: 'nothing',
   },
   {
-    name: 'picks a table that is entirely below the horizon, even if few of its versions are obsolete',
+    name: 'picks a table whose versions are all at or below the compacted revision, even if few of them are obsolete',
     levels: 'L2: 1[a-b 1..100 o1] 2[c-d 1..100]',
     horizon: 100,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
-    name: 'ignores a table that was already compacted at this horizon',
+    name: 'ignores a table that was written at the current compacted revision',
     levels: 'L2: 1[a-b 1..100 o3 h100]',
     horizon: 100,
     expected: 'nothing',
@@ -209,19 +214,19 @@ const CASES: readonly Case[] = [
     expected: 'history: L1:1 → L2 move',
   },
   {
-    name: 'ignores a table with too few obsolete versions below the horizon',
+    name: 'ignores a table with too few obsolete versions below the compacted revision',
     levels: 'L2: 1[a-b 1..100 o4]',
     horizon: 50,
     expected: 'nothing',
   },
   {
-    name: 'picks a table with enough obsolete versions below the horizon',
+    name: 'picks a table with enough obsolete versions below the compacted revision',
     levels: 'L2: 1[a-b 1..100 o6]',
     horizon: 50,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
-    name: 'counts only the versions that the horizon has passed since the table was written',
+    name: 'counts only the versions that have fallen below the compacted revision since the table was written',
     levels: 'L2: 1[a-b 1..100 o9 h40]',
     horizon: 50,
     expected: 'nothing',
@@ -247,7 +252,7 @@ describe('pickCompaction()', () => {
     );
   });
 
-  test('any tree eventually needs no more compactions if nothing is written', () => {
+  test('eventually picks nothing for any tree if there are no new writes', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(`rest/${seed}`);
       let levels = randomLevels(random);
@@ -272,7 +277,10 @@ describe('pickCompaction()', () => {
   });
 });
 
-/** Simulates the output of a compaction. It never adds versions, and at the deepest level it drops all that it may. */
+/**
+ * Simulates the output of a compaction. The output never has more versions than the input. At the deepest level, it has no
+ * obsolete versions if all revisions are at or below the compacted revision.
+ */
 function simulateCompaction(
   plan: CompactionPlan,
   random: Random,
@@ -285,7 +293,7 @@ function simulateCompaction(
   const metas = plan.inputs.map(({ meta }) => meta);
   const versions = metas.reduce((sum, meta) => sum + meta.versions, 0);
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
-  // Versions above the horizon may still become obsolete later.
+  // Obsolete versions above the compacted revision cannot be dropped yet.
   const dropsAllObsolete = plan.isDeepest && revisionMax <= horizon;
   const meta = createTableMeta(allocateFileNumber(), {
     ...keys,

@@ -1,4 +1,4 @@
-/** Tests that a file that has left the tree stays on disk for as long as a reader may use it. */
+/** Tests that a file that is no longer part of the LSM tree stays on disk for as long as a reader may use it. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { FileRetention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
@@ -34,32 +34,34 @@ describe('FileRetention', () => {
     expect(removedFiles).toEqual(['between', 'old']);
   });
 
-  test('keeps exactly the files that some reader may use, in any order of holds and releases', () => {
+  test('keeps exactly the files that some reader may use, in whatever order the readers start and finish', () => {
     const random = new Random('retention');
     const retention = new FileRetention();
     const filesOnDisk = new Set<string>();
-    let tree = new Map([['0', 0]]);
+    let addedEpochByLiveFile = new Map([['0', 0]]);
     filesOnDisk.add('0');
     const readers: { readonly epoch: number; readonly files: readonly string[] }[] = [];
     for (let step = 1; step <= 2000; step++) {
-      if (random.chance(0.3)) readers.push({ epoch: retention.acquire(), files: [...tree.keys()] });
+      if (random.chance(0.3)) readers.push({ epoch: retention.acquire(), files: [...addedEpochByLiveFile.keys()] });
       else if (readers.length > 0 && random.chance(0.4)) {
         const [endedReader] = readers.splice(random.int(0, readers.length - 1), 1);
         if (endedReader !== undefined) retention.release(endedReader.epoch);
       } else {
-        const retiredFiles = [...tree].filter(() => random.chance(0.4));
+        const retiredFiles = [...addedEpochByLiveFile].filter(() => random.chance(0.4));
         retention.retire(
           retiredFiles.map(([name, addedEpoch]) => ({
             addedEpoch,
             remove: () => void filesOnDisk.delete(name),
           })),
         );
-        tree = new Map([...tree].filter(([name]) => !retiredFiles.some(([retiredName]) => retiredName === name)));
-        tree.set(String(step), retention.epoch);
+        addedEpochByLiveFile = new Map(
+          [...addedEpochByLiveFile].filter(([name]) => !retiredFiles.some(([retiredName]) => retiredName === name)),
+        );
+        addedEpochByLiveFile.set(String(step), retention.epoch);
         filesOnDisk.add(String(step));
       }
       retention.deleteUnreferenced();
-      const neededFiles = new Set([...tree.keys(), ...readers.flatMap(({ files }) => files)]);
+      const neededFiles = new Set([...addedEpochByLiveFile.keys(), ...readers.flatMap(({ files }) => files)]);
       expect([...filesOnDisk].toSorted()).toEqual([...neededFiles].toSorted());
     }
   });

@@ -1,4 +1,4 @@
-/** Tests the Bloom filter, the block cache, and the table cache with its limit for open files. */
+/** Tests the Bloom filter, the block cache, and the table cache with its limit on open files. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -26,7 +26,9 @@ function createVersions(count: number, prefix = 'k'): readonly Version[] {
   );
 }
 
-/** Writes several tables to one directory. The keys of table n begin with n. */
+/**
+ * Writes `count` tables to one directory. The keys of the first table begin with "0", those of the second with "1", and so on.
+ */
 function writeTestTables(count: number): {
   readonly fs: CrashFileSystem;
   readonly metas: readonly TableMeta[];
@@ -47,7 +49,7 @@ function createCache(fs: CrashFileSystem, openTablesMax: number, blockCache = ne
 describe('a Bloom filter', () => {
   test('contains every added key, and has about 1% false positives at ten bits per key', () => {
     for (const [name, createKey] of [
-      ['counted', (i: number) => `key-${i}`],
+      ['sequential', (i: number) => `key-${i}`],
       ['padded', (i: number) => `/registry/pods/${String(i).padStart(10, '0')}`],
       ['binary', (i: number) => String.fromCharCode(i & 255, (i >> 8) & 255, (i >> 16) & 255)],
     ] as const) {
@@ -65,7 +67,7 @@ describe('a Bloom filter', () => {
     }
   });
 
-  test('matches every key at zero bits per key, and otherwise matches no key when it is empty', () => {
+  test('matches every key if it has zero bits per key, and no key if it has bits but no keys were added', () => {
     const zeroBitsBuilder = new BloomBuilder(0);
     zeroBitsBuilder.add('a');
     expect(zeroBitsBuilder.finish()).toHaveLength(0);
@@ -73,7 +75,7 @@ describe('a Bloom filter', () => {
     expect(mayContain(new BloomBuilder(10).finish(), 'b')).toBe(false);
   });
 
-  test('is valid only if it has whole lines of 64 bytes and a plausible probe count in its last byte', () => {
+  test('is valid only if it consists of 64-byte cache lines followed by one byte with a plausible probe count', () => {
     expect(isValidFilter(new BloomBuilder(10).finish())).toBe(true);
     expect(isValidFilter(new Uint8Array(65))).toBe(false);
     expect(isValidFilter(new Uint8Array(64).fill(6))).toBe(false);
@@ -81,7 +83,7 @@ describe('a Bloom filter', () => {
 });
 
 describe('the block cache', () => {
-  test('keeps within its budget, whatever is read', () => {
+  test('stays within its size limit during random reads', () => {
     const { fs, metas } = writeTestTables(4);
     const cache = new BlockCache(6000);
     const tables = metas.map((meta) => openTable(fs, meta, cache));
@@ -108,7 +110,7 @@ describe('the block cache', () => {
     expect(fs.callCount).toBe(callCount);
   });
 
-  test('keeps blocks that are in use rather than those of a long scan', () => {
+  test('does not let a long scan evict a block that was read repeatedly', () => {
     const fs = createTableDisk();
     const table = openTable(fs, writeVersions(fs, createVersions(2000)), new BlockCache(10_000));
     table.get('k00500', 9999);
@@ -154,7 +156,7 @@ describe('the block cache', () => {
 });
 
 describe('the table cache', () => {
-  test('reads all tables without exceeding its limit for open files', () => {
+  test('reads all tables without exceeding its limit on open files', () => {
     const { fs, metas } = writeTestTables(6);
     const cache = createCache(fs, 2);
     const tables = addTables(cache, metas);
@@ -170,7 +172,7 @@ describe('the table cache', () => {
     cache.close();
   });
 
-  test('closes one of its own files to read a table when no file descriptor is free', () => {
+  test('closes one of its open files if no file descriptor is free for the next table', () => {
     const { fs, metas } = writeTestTables(3);
     const cache = createCache(fs, 9);
     const tables = addTables(cache, metas);

@@ -132,7 +132,7 @@ describe('a damaged table', () => {
     expect(misreadBits).toEqual([]);
   }, 120_000);
 
-  test('is detected when the file has any other length', () => {
+  test('is detected when the file is truncated or extended', () => {
     const { bytes, meta } = createFixture(8);
     const undetectedLengths: number[] = [];
     for (let length = 0; length < bytes.length; length++) {
@@ -192,7 +192,7 @@ describe('a damaged table', () => {
     expect(() => table.verify()).toThrow(CorruptionError);
   });
 
-  test('is not confused with a table of a newer format, which gets its own error', () => {
+  test('is distinguished from a table with a newer format, which is reported as a StorageError', () => {
     const { bytes, meta } = createFixture(11);
     const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
     const view = new DataView(footer.buffer, footer.byteOffset);

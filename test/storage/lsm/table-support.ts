@@ -1,6 +1,6 @@
 /**
- * Helpers for the tests of tables. They create versions and random runs (sorted sequences of versions), and compute the expected
- * results naively.
+ * Helpers for the tests of SSTables. They create single versions and random runs (sorted sequences of versions), write them to
+ * tables, and compute the expected results with a linear search.
  */
 import type { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -78,13 +78,13 @@ export function randomVersions(random: Random, count: number): readonly Version[
       continue;
     }
     const lease = random.chance(0.2) ? BigInt.asIntN(64, BigInt(randomBelow(random, 2 ** 31)) * -0x1_2345_6789n) : 0n;
-    const isFirst = random.chance(0.5);
+    const isFirstVersion = random.chance(0.5);
     const value = random.chance(0.02) ? 'v'.repeat(5000) : 'v'.repeat(randomBelow(random, 40));
     versions.push(
       put(key, revision, value, {
         sub,
         lease,
-        ...(isFirst
+        ...(isFirstVersion
           ? {}
           : {
               created: 1 + randomBelow(random, Math.min(revision, 2 ** 31)),

@@ -13,7 +13,7 @@ function createWriter(fs: CrashFileSystem): TableFileWriter {
 }
 
 /** Returns a function that adds the versions to a new table, for use with `toThrow()`. */
-function prepareAdd(...versions: readonly Version[]): () => void {
+function createAddCallback(...versions: readonly Version[]): () => void {
   return () => {
     const table = createWriter(createTableDisk());
     for (const version of versions) table.add(version);
@@ -26,7 +26,7 @@ function createLargeVersions(count: number): readonly Version[] {
 }
 
 describe('a table writer', () => {
-  test('writes in large pieces and syncs periodically, so that the last sync is short', () => {
+  test('writes in large chunks and syncs periodically, so that the final sync is fast', () => {
     const fs = createTableDisk();
     const calls: Call['kind'][] = [];
     fs.intercept = (call) => {
@@ -42,7 +42,7 @@ describe('a table writer', () => {
     expect(calls.filter((kind) => kind === 'create')).toHaveLength(1);
   });
 
-  test('has made the file durable when it has finished', () => {
+  test('syncs the file before finish() returns', () => {
     const fs = createTableDisk();
     const versions = createLargeVersions(40);
     const meta = writeVersions(fs, versions);
@@ -93,7 +93,7 @@ describe('a table writer', () => {
     expect(Math.abs(bytes - estimate)).toBeLessThan(bytes / 50);
   });
 
-  test('compresses shared key prefixes, and encodes the put that creates a key in few bytes', () => {
+  test('compresses shared key prefixes, and encodes the first version of a key compactly', () => {
     const fs = createTableDisk();
     const prefix = 'a-long-common-beginning/'.repeat(10);
     const versions = Array.from({ length: 1000 }, (_, i) => put(`${prefix}${String(i).padStart(4, '0')}`, 5, ''));
@@ -101,16 +101,16 @@ describe('a table writer', () => {
   });
 
   test('rejects versions that are out of order', () => {
-    expect(prepareAdd(put('b', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
-    expect(prepareAdd(put('a', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
-    expect(prepareAdd(put('a', 2), put('a', 2))).toThrow('Versions must be added in sorted order');
+    expect(createAddCallback(put('b', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
+    expect(createAddCallback(put('a', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
+    expect(createAddCallback(put('a', 2), put('a', 2))).toThrow('Versions must be added in sorted order');
   });
 
   test('rejects invalid versions', () => {
-    expect(prepareAdd(put('a', 0))).toThrow('The revision of a version must be positive');
-    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow('not below its create revision');
-    expect(prepareAdd({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone must have no value');
-    expect(prepareAdd(put('\u0100', 1))).toThrow('A key is a latin-1 string');
+    expect(createAddCallback(put('a', 0))).toThrow('The revision of a version must be positive');
+    expect(createAddCallback(put('a', 1, 'v', { created: 2 }))).toThrow('not below its create revision');
+    expect(createAddCallback({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone must have no value');
+    expect(createAddCallback(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });
 
   test('rejects finishing an empty table, and finishing twice', () => {

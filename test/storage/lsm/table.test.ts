@@ -17,10 +17,10 @@ import {
 } from './table-support.ts';
 
 describe('a table', () => {
-  test('that is larger than the read-ahead yields the same versions with and without read-ahead', () => {
+  test('that is larger than the read-ahead buffer returns all its versions from scanUncached()', () => {
     const random = new Random(1);
     const versions = Array.from({ length: 300 }, (_, i) => {
-      // Most blocks have a few hundred bytes or a few kilobytes, and some are larger than the read-ahead.
+      // Most blocks have a few hundred bytes or a few kilobytes, and some are larger than the read-ahead buffer.
       const bytes = at([100, 3000, 10_000, 100_000], random.chance(0.02) ? 3 : randomBelow(random, 3));
       return put(`key-${String(i).padStart(5, '0')}`, i + 1, String.fromCharCode(i % 256).repeat(bytes));
     });
@@ -63,7 +63,7 @@ describe('a table', () => {
     }
   });
 
-  test('has the properties that its writer reported', () => {
+  test('is described correctly by the metadata that its writer returns', () => {
     const fs = createTableDisk();
     const versions = [put('a', 9), put('a', 4), tombstone('b', 7), put('c', 3), tombstone('c', 2)];
     const meta = writeVersions(fs, versions, { number: 42 });

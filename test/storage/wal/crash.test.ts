@@ -1,4 +1,7 @@
-/** Tests power cuts at every call of short scenarios, and at random calls of long random scenarios. */
+/**
+ * Tests that the write-ahead log survives a power cut at every file system call of short scenarios, and at random calls of long
+ * random scenarios.
+ */
 import { describe, expect, test } from 'vitest';
 
 import { StorageError, getErrorCode } from '../../../src/lib/errors.ts';
@@ -37,8 +40,8 @@ function cutPowerAtEveryCall(
   }
 }
 
-/** Creates a log with one segment and two synced batches. */
-function createTwoBatches(): CrashFileSystem {
+/** Creates a log with one segment and the records "a" and "b", each synced separately. */
+function createLogWithTwoRecords(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   appendText(wal, 'a');
@@ -49,7 +52,7 @@ function createTwoBatches(): CrashFileSystem {
 }
 
 /** Creates a log with five segments of one record each. */
-function createFiveSegments(): CrashFileSystem {
+function createLogWithFiveSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const text of ['1', '2', '3', '4']) {
@@ -62,7 +65,7 @@ function createFiveSegments(): CrashFileSystem {
 }
 
 describe('Wal, power cut at every call', () => {
-  test('creating a log', () => {
+  test('a new log is recovered either empty or with its first record', () => {
     const powerCuts = cutPowerAtEveryCall(
       newDisk,
       (fs) => {
@@ -79,26 +82,26 @@ describe('Wal, power cut at every call', () => {
     expect(powerCuts).toBeGreaterThan(6);
   });
 
-  test('roll(), appending a record that replaces the old ones, and removeBefore() never lose synced data', () => {
-    const allTexts = ['a', 'b', 'c', 'restated a+b+c'];
+  test('no synced data is lost while the log rolls to a new segment, writes a summary of the old records, and removes the old segment', () => {
+    const allTexts = ['a', 'b', 'c', 'summary of a+b+c'];
     const powerCuts = cutPowerAtEveryCall(
-      createTwoBatches,
+      createLogWithTwoRecords,
       (fs, markStep) => {
         const { wal } = openWal(fs);
         appendText(wal, 'c');
         wal.roll();
         markStep('rolled');
-        appendText(wal, 'restated a+b+c');
+        appendText(wal, 'summary of a+b+c');
         wal.sync();
-        markStep('restated');
+        markStep('summarized');
         wal.removeBefore(2);
         markStep('removed');
       },
       (crashedFs, step) => {
         const found = recoverTexts(crashedFs);
         const minCount = step === 'start' ? 2 : step === 'rolled' ? 3 : 4;
-        if (step === 'removed') expect(found).toEqual(['restated a+b+c']);
-        else if (found.length === 1) expect([found, step]).toEqual([['restated a+b+c'], 'restated']);
+        if (step === 'removed') expect(found).toEqual(['summary of a+b+c']);
+        else if (found.length === 1) expect([found, step]).toEqual([['summary of a+b+c'], 'summarized']);
         else {
           expect(found).toEqual(allTexts.slice(0, found.length));
           expect(found.length).toBeGreaterThanOrEqual(minCount);
@@ -110,11 +113,11 @@ describe('Wal, power cut at every call', () => {
   });
 
   test.each([1, 40, 110])(
-    'a record of which a full disk accepted only %i bytes does not reappear after the log rolls to a new segment',
+    'a record that a full disk cut off after %i bytes does not reappear after the log rolls to a new segment',
     (bytes) => {
       for (const earlierTexts of [[], ['c']]) {
         cutPowerAtEveryCall(
-          createTwoBatches,
+          createLogWithTwoRecords,
           (fs, markStep) => {
             const { wal } = openWal(fs);
             for (const text of earlierTexts) appendText(wal, text);
@@ -135,7 +138,7 @@ describe('Wal, power cut at every call', () => {
             markStep('synced');
           },
           (crashedFs, step) => {
-            // A power cut during the append itself may leave all of its record.
+            // If the power is cut during the append itself, the whole record may survive.
             const allTexts = ['a', 'b', ...earlierTexts, step === 'start' ? 'x'.repeat(100) : 'd'];
             const found = recoverTexts(crashedFs);
             expect(found).toEqual(allTexts.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)));
@@ -147,7 +150,7 @@ describe('Wal, power cut at every call', () => {
 
   test('removeBefore() over several segments leaves no gap', () => {
     cutPowerAtEveryCall(
-      createFiveSegments,
+      createLogWithFiveSegments,
       (fs) => openWal(fs).wal.removeBefore(5),
       (crashedFs) => {
         const found = recoverTexts(crashedFs);
@@ -157,9 +160,9 @@ describe('Wal, power cut at every call', () => {
     );
   });
 
-  test('a segment that was torn at creation and removed does not reappear after new records', () => {
+  test('a segment with a torn header that recovery has removed does not reappear after further appends and a power cut', () => {
     for (let seed = 0; seed < 100; seed++) {
-      const fs = createFiveSegments();
+      const fs = createLogWithFiveSegments();
       fs.overwriteFile('wal/000006.wal', new Uint8Array(3));
       const { wal } = openWal(fs);
       appendText(wal, '6'.repeat(1000));
@@ -174,7 +177,7 @@ describe('Wal, power cut at every call', () => {
   test('a new segment whose first sync failed can be reopened, even after further power cuts', () => {
     const powerCuts = cutPowerAtEveryCall(
       () => {
-        const fs = createTwoBatches();
+        const fs = createLogWithTwoRecords();
         const { wal } = openWal(fs);
         fs.intercept = ({ kind, path }) =>
           kind === 'sync' && path.endsWith('2.wal') ? { kind: 'dropPages', errno: 'EIO' } : undefined;
@@ -187,10 +190,10 @@ describe('Wal, power cut at every call', () => {
     expect(powerCuts).toBeGreaterThan(6);
   });
 
-  test('an interrupted recovery finds the same records the next time', () => {
+  test('recovery finds the same records even if an earlier recovery was interrupted', () => {
     for (let seed = 0; seed < scaleIterations(50); seed++) {
       const createTornLog = (): CrashFileSystem => {
-        const fs = createTwoBatches();
+        const fs = createLogWithTwoRecords();
         const { wal } = openWal(fs);
         appendText(wal, 'c'.repeat(2000));
         appendText(wal, 'd'.repeat(2000));
@@ -283,7 +286,7 @@ class WalStressTest {
       call.number >= faultCall && call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
   }
 
-  /** The power or a sync may also fail while the log is being opened. */
+  /** Sometimes returns an interceptor that cuts the power or fails the syncs while the log is being opened. */
   #generateOpenFault(): CallInterceptor | undefined {
     if (this.#random.chance(0.7)) return undefined;
     if (this.#random.chance(0.7))
@@ -291,7 +294,7 @@ class WalStressTest {
     return (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
   }
 
-  /** Simulates a restart after a disk error without a power cut, so that the new process still sees the page cache. */
+  /** Closes the log after a disk error. The power stays on, so the page cache survives. */
   #closeAfterFailure(): void {
     this.#fs.intercept = undefined;
     try {

@@ -11,7 +11,7 @@ import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase
 import { failNthCall } from '../../support/disk-faults.ts';
 
 /** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
-function createThreeSegments(): {
+function createLogWithThreeSegments(): {
   readonly fs: CrashFileSystem;
   readonly offsets: ReadonlyMap<string, number>;
 } {
@@ -62,7 +62,7 @@ const createQuarantineOptions = (
 
 describe('findDamage()', () => {
   test('returns the records before and after a damaged record, within a segment and across segments', () => {
-    const { fs, offsets } = createThreeSegments();
+    const { fs, offsets } = createLogWithThreeSegments();
     const offset = offsets.get('b2') ?? 0;
     // A record header has 15 bytes, so this damages the first byte of the payload.
     flipBit(fs, 'wal/000002.wal', offset + 15);
@@ -71,15 +71,15 @@ describe('findDamage()', () => {
   });
 
   test('with several damaged records, returns the records before the first and those after the last', () => {
-    const { fs, offsets } = createThreeSegments();
+    const { fs, offsets } = createLogWithThreeSegments();
     const offset = offsets.get('b1') ?? 0;
     flipBit(fs, 'wal/000001.wal', offset + 15);
     flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
-  test('continues after a damaged header, and returns the records of that segment as the ones after the damage', () => {
-    const { fs } = createThreeSegments();
+  test('treats the records behind a damaged segment header as records after the damage', () => {
+    const { fs } = createLogWithThreeSegments();
     flipBit(fs, 'wal/000002.wal', 3);
     expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset: 0 },
@@ -89,7 +89,7 @@ describe('findDamage()', () => {
   });
 
   test('notices records that are missing at the end of a segment', () => {
-    const { fs, offsets } = createThreeSegments();
+    const { fs, offsets } = createLogWithThreeSegments();
     const offset = offsets.get('c2') ?? 0;
     fs.overwriteFile('wal/000002.wal', fs.peekFile('wal/000002.wal').slice(0, offset));
     expect(summarizeDamage(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2', 'b2'], ['a3', 'b3', 'c3']]);
@@ -97,7 +97,7 @@ describe('findDamage()', () => {
 
   test('returns undefined when the newest record may be damaged', () => {
     for (const damageKind of ['lastRecord', 'trailingBytes', 'headerOnly']) {
-      const { fs, offsets } = createThreeSegments();
+      const { fs, offsets } = createLogWithThreeSegments();
       flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
       if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
       const bytes = fs.peekFile('wal/000003.wal');
@@ -112,25 +112,25 @@ describe('findDamage()', () => {
   });
 
   test('returns undefined for a log that is intact or only has a torn tail', () => {
-    const { fs, offsets } = createThreeSegments();
+    const { fs, offsets } = createLogWithThreeSegments();
     expect(summarizeDamage(fs)).toBeUndefined();
     flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
     expect(summarizeDamage(fs)).toBeUndefined();
     expect(recoverTexts(fs)).toHaveLength(8);
   });
 
-  test('after any flipped bit before the last record, the log can be truncated and opened, except for some flips in a segment header', () => {
-    const { fs: intactDisk, offsets } = createThreeSegments();
+  test('after a bit flip anywhere before the last record, the log can be truncated and opened, unless the flip makes a segment header unusable', () => {
+    const { fs: intactDisk, offsets } = createLogWithThreeSegments();
     const allTexts = recoverTexts(intactDisk);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
       const size = intactDisk.peekFile(`wal/${name}`).length;
       const end = name === '000003.wal' ? (offsets.get('c3') ?? 0) : size;
       for (let offset = 0; offset < end; offset++) {
-        const fs = crashWorstCase(createThreeSegments().fs);
+        const fs = crashWorstCase(createLogWithThreeSegments().fs);
         flipBit(fs, `wal/${name}`, offset);
         const damage = findDamage(fs, 'wal');
         if (damage === undefined) {
-          // Only a header can prevent salvaging, by naming another format or segment, or an impossible size.
+          // Salvaging may fail only for a flip in a segment header, which can change the format, the segment number or a size.
           expect(offset, `${name} at ${offset}`).toBeLessThan(SEGMENT_HEADER_BYTES);
           continue;
         }
@@ -145,8 +145,8 @@ describe('findDamage()', () => {
 });
 
 describe('quarantineDamage()', () => {
-  test('keeps at most eight removed segments for inspection', () => {
-    const { fs } = createThreeSegments();
+  test('keeps at most eight segments in the quarantine directory', () => {
+    const { fs } = createLogWithThreeSegments();
     fs.makeDirectory('damaged');
     for (let number = 1; number <= 9; number++) fs.overwriteFile(`damaged/00000${number}.wal`, new Uint8Array(1));
     const originalBytes = fs.peekFile('wal/000002.wal');
@@ -157,8 +157,8 @@ describe('quarantineDamage()', () => {
     expect(fs.peekFile('damaged/000002.wal')).toEqual(originalBytes);
   });
 
-  test('works when there is no space for the copy', () => {
-    const { fs } = createThreeSegments();
+  test('truncates the log even if there is no space to copy the damaged segment', () => {
+    const { fs } = createLogWithThreeSegments();
     fs.capacityBytes = fs.usedBytes;
     quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 41 }));
     expect(fs.peekFile('wal/000002.wal')).toHaveLength(41);
@@ -169,7 +169,7 @@ describe('quarantineDamage()', () => {
     const truncationPoint = { segment: 2, offset: 41 };
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {
-        const { fs } = createThreeSegments();
+        const { fs } = createLogWithThreeSegments();
         fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
         try {
           quarantineDamage(fs, createQuarantineOptions({ ...truncationPoint, offset }));

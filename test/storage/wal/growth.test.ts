@@ -1,4 +1,4 @@
-/** Tests that a segment file is extended in advance of its records, so that it ends with zeros. */
+/** Tests the preallocation of segment files. A preallocated file ends with zeros after its last record. */
 import { describe, expect, test } from 'vitest';
 
 import { concatBytes } from '../../../src/lib/bytes.ts';
@@ -20,8 +20,8 @@ import {
 
 const FIRST_SEGMENT = 'wal/000001.wal';
 
-describe('a log that is extended in advance', () => {
-  test('the file is longer than its records, and is truncated after the last one when the log rolls', () => {
+describe('segment preallocation', () => {
+  test('the file is longer than its records, and is truncated after the last record when the log rolls', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     const sizes = new Set<number>();
@@ -54,7 +54,7 @@ describe('a log that is extended in advance', () => {
     expect(reopenedWal.isInPlace).toBe(false);
   });
 
-  test('the file grows with each record if it cannot be extended in advance', () => {
+  test('the file grows with each record if preallocation fails', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     fs.intercept = ({ kind }) => (kind === 'truncate' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
@@ -97,7 +97,7 @@ describe('a log that is extended in advance', () => {
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
-  test('findDamage() continues past the trailing zeros of a segment, and does not take them for the newest record', () => {
+  test('findDamage() continues past the trailing zeros of a segment, and does not mistake them for the newest record', () => {
     const fs = createThreeSegments();
     for (const name of ['000002.wal', '000003.wal'])
       fs.overwriteFile(`wal/${name}`, concatBytes([fs.peekFile(`wal/${name}`), new Uint8Array(100)]));

@@ -50,7 +50,7 @@ describe('Wal', () => {
     expect(crashWorstCase(fs).list('wal')).toEqual(['000001.wal']);
   });
 
-  test('append() preserves type, shard and parts, with one write call per record', () => {
+  test('append() preserves the type and shard, concatenates the payload parts, and makes one write call per record', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     let writes = 0;
@@ -93,7 +93,7 @@ describe('Wal', () => {
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b']);
   });
 
-  test('a reopened log is appended to where it ended', () => {
+  test('append() continues at the end of a reopened log', () => {
     const fs = newDisk();
     for (const text of ['a', 'b', 'c']) {
       const { wal } = openWal(fs);
@@ -115,9 +115,9 @@ describe('Wal', () => {
     expect([wal.currentSegment, wal.firstSegment, wal.shouldRoll()]).toEqual([2, 1, false]);
     appendText(wal, 'z');
     wal.roll();
-    appendText(wal, 'restated');
+    appendText(wal, 'last');
     wal.sync();
-    expect(decodeTexts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
+    expect(decodeTexts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'last']);
   });
 
   test('removeBefore() durably deletes the older segments, and updates `bytes`', () => {
@@ -215,8 +215,8 @@ describe('Wal.open() and torn tails', () => {
     expect(fs.peekFile(FIRST_SEGMENT)).toEqual(bytesWithHole);
   });
 
-  test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
-    // A client stores a copy of a segment whose records claim durability at matching offsets.
+  test('records inside a payload are not mistaken for log records, even when the outer record is torn', () => {
+    // The payload is a copy of another segment. Its records must not count as proof that the damaged outer record was durable.
     const inner = buildSegment([['x'], ['y'], ['z']]);
     const fs = newDisk();
     const { wal } = openWal(fs);
@@ -253,7 +253,7 @@ describe('Wal.open() and torn tails', () => {
     }
   });
 
-  test('opening twice changes nothing', () => {
+  test('opening a repaired log a second time changes nothing', () => {
     const fs = createDiskWithSegments({ '000001.wal': buildSegment([['a'], ['b']]).slice(0, -1) });
     expect(recoverTexts(fs)).toEqual(['a']);
     const image = fs.peekFile(FIRST_SEGMENT);
@@ -264,7 +264,7 @@ describe('Wal.open() and torn tails', () => {
 });
 
 describe('Wal.open() and damage', () => {
-  test('every single-bit flip before the last record is corruption, and one in the last record at worst drops that record', () => {
+  test('every single-bit flip before the last record is corruption, and a flip in the last record drops only that record', () => {
     const allTexts = ['one', 'two', 'three', 'four', 'last'];
     const intactBytes = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
     const lastStart = intactBytes.length - RECORD_HEADER_BYTES - 'last'.length;
@@ -387,7 +387,7 @@ describe('Wal and a failing disk', () => {
     expect(fs.openFileCount).toBe(0);
   });
 
-  test('after a failed sync, reopening makes the recovered records durable although the system dropped the pages', () => {
+  test('after a failed sync, reopening makes the recovered records durable although the kernel discarded the write', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     appendText(wal, 'durable');
@@ -434,7 +434,7 @@ describe('Wal and a failing disk', () => {
   });
 
   test.each(['append', 'roll', 'close'] as const)(
-    'a partial record that cannot be truncated at once is truncated later: %s',
+    'a partial record that cannot be truncated at once is truncated by the next %s()',
     (nextCall) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -483,7 +483,7 @@ describe('Wal and a failing disk', () => {
   });
 
   test.each([['create', 'syncDirectory'], ['syncDirectory']] as const)(
-    'roll() without a file descriptor for %s can be retried, and leaves nothing that a power cut could bring back',
+    'roll() can be retried after %s fails with EMFILE, and a power cut does not bring back the incomplete segment',
     (...kinds) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
@@ -519,7 +519,7 @@ describe('Wal and a failing disk', () => {
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['c', 'd']);
   });
 
-  test('any other failure of roll() is permanent, and the log can be reopened', () => {
+  test('a failure of roll() other than resource exhaustion is permanent, but the log can be reopened', () => {
     for (const kind of ['create', 'write', 'sync', 'syncDirectory'] as const) {
       const fs = newDisk();
       const { wal } = openWal(fs);
