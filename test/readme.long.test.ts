@@ -11,7 +11,7 @@ import { installNode, installPackage } from './support/npm-packages.ts';
 import {
   ROOT,
   maskNumbers,
-  findBlocks,
+  findCodeBlocks,
   makeProject,
   readPage,
   raiseTimeLimit,
@@ -31,10 +31,10 @@ const globalSetups = Array.from(
   ([, code = '']) => code,
 );
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
-writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
+writeFileSync(join(folder, 'store.mjs'), findCodeBlocks('store').join(''));
 
 test('Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`', async () => {
-  for (const [index, code] of findBlocks('vitest').entries()) {
+  for (const [index, code] of findCodeBlocks('vitest').entries()) {
     const commonJsCode = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
       .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
@@ -53,7 +53,7 @@ test('Jest passes the Vitest examples, once the Vitest import is removed and the
 }, 300_000);
 
 test('Vitest passes the examples, some of which share one cluster', async () => {
-  for (const [index, code] of findBlocks('vitest').entries())
+  for (const [index, code] of findCodeBlocks('vitest').entries())
     writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
@@ -65,7 +65,7 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
 });
 
 test('the simulator finds the race condition in the example, and prints the documented report', () => {
-  const [program = '', expectedReport = ''] = findBlocks('race');
+  const [program = '', expectedReport = ''] = findCodeBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };
   const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
@@ -97,7 +97,7 @@ test('the global setup for node:test starts one cluster for all test files on No
 test('node-cron runs each occurrence of a job on only one of several servers', async () => {
   symlinkSync(installPackage('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
   const cluster = await startCluster({ clientPorts: true });
-  const code = findBlocks('cron')
+  const code = findCodeBlocks('cron')
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");
   const servers = cluster.nodes.map((node) => startServerProgram(code, folder, node.client));

@@ -21,7 +21,7 @@ import {
   PAGES,
   ROOT,
   maskNumbers,
-  findBlocks,
+  findCodeBlocks,
   makeProject,
   readPage,
   runAndReadOutput,
@@ -35,7 +35,7 @@ interface ConsoleStep {
 }
 
 function parseSteps(tag: string): readonly ConsoleStep[] {
-  const parts = findBlocks(tag).join('').split(/^\$ /m).slice(1);
+  const parts = findCodeBlocks(tag).join('').split(/^\$ /m).slice(1);
   return parts.map((part) => {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
@@ -63,8 +63,8 @@ describe('the documentation', () => {
   });
 
   test('has the expected number of code blocks with each tag', () => {
-    expect(findBlocks('run')).toHaveLength(6);
-    expect(findBlocks('vitest')).toHaveLength(3);
+    expect(findCodeBlocks('run')).toHaveLength(6);
+    expect(findCodeBlocks('vitest')).toHaveLength(3);
     for (const tag of [
       'lead',
       'cron',
@@ -77,13 +77,13 @@ describe('the documentation', () => {
       'check',
       'script',
     ])
-      expect(findBlocks(tag), tag).toHaveLength(1);
+      expect(findCodeBlocks(tag), tag).toHaveLength(1);
     expect(parseSteps('server')).toHaveLength(3);
     expect(parseSteps('cli')).toHaveLength(7);
   });
 
   test('has programs that print what their comments say', async () => {
-    const programs = findBlocks('run').map((code, index) => {
+    const programs = findCodeBlocks('run').map((code, index) => {
       writeFileSync(join(folder, `program-${index}.mjs`), code);
       const expectedOutput = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
       return {
@@ -98,7 +98,7 @@ describe('the documentation', () => {
   });
 
   test('one application server wins the leader lock, and the other takes over when the lock is deleted', async () => {
-    const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
+    const servers = [1, 2].map((id) => startServerProgram(findCodeBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
     // If the other server is still starting, the same server acquires the lock again. The lock is therefore deleted repeatedly.
@@ -111,7 +111,7 @@ describe('the documentation', () => {
   test('an application server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
-    const lines = startServerProgram(findBlocks('config').join(''), folder, getAddress(1));
+    const lines = startServerProgram(findCodeBlocks('config').join(''), folder, getAddress(1));
     await until('the server has read the configuration', () => lines.length === 1);
     await client.set('config', '{"color":"blue"}');
     await until('the server has seen the change', () => lines.length === 2);
@@ -120,12 +120,12 @@ describe('the documentation', () => {
   });
 
   test('the example that uses node:test passes', async () => {
-    writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
+    writeFileSync(join(folder, 'counter.mjs'), findCodeBlocks('node-test').join(''));
     expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
   test('the demo script prints the documented output', async () => {
-    const [scriptText = ''] = findBlocks('script');
+    const [scriptText = ''] = findCodeBlocks('script');
     writeFileSync(join(folder, 'isolated.txt'), scriptText);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
     const { out } = await runInProcess(['demo', ...options]);
@@ -159,7 +159,7 @@ describe('the documentation', () => {
 
   test('the check command prints the documented verdict for the example history', async () => {
     const file = join(folder, 'history.jsonl');
-    writeFileSync(file, findBlocks('history').join(''));
+    writeFileSync(file, findCodeBlocks('history').join(''));
     const [step] = parseSteps('check');
     const args = step?.command.split(' ').slice(2) ?? [];
     const result = await runInProcess(args.map((arg) => (arg === 'history.jsonl' ? file : arg)));
@@ -168,7 +168,7 @@ describe('the documentation', () => {
 
   test('has a shell script that starts a cluster, writes a key and exits', async () => {
     const port = await findFreePorts(3);
-    const [documentedScript = ''] = findBlocks('waits');
+    const [documentedScript = ''] = findCodeBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
     const localScript = documentedScript
       .replaceAll('npx oxide-kv', `node ${program}`)

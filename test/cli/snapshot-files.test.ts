@@ -18,7 +18,7 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { readIdentity } from '../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { LONG, makeLongWhere } from '../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../support/long.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
@@ -58,7 +58,7 @@ describe('oxide-kv snapshot', () => {
 
   test.each(['memory', 'lsm'] as const)(
     'TTLs are kept and fencing tokens keep increasing across two restores with the %s engine',
-    makeLongWhere(/lsm/),
+    markLongIfTitleMatches(/lsm/),
     async (engine) => {
       let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
       await cluster.client().set('', 'empty key');
@@ -127,7 +127,7 @@ describe('oxide-kv snapshot', () => {
 
   test.each(['memory', 'lsm'] as const)(
     'restore creates a new cluster with the %s engine',
-    makeLongWhere(/lsm/),
+    markLongIfTitleMatches(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
       const result = await runCommand([

@@ -28,7 +28,7 @@ import {
   verifyIncoming,
 } from '../support/checkpoints.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { NOW, VersionWriter, collectResults, finishWork } from '../support/version-model.ts';
+import { LATEST_REVISION, VersionWriter, collectResults, finishBackgroundWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
@@ -94,7 +94,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
         for (let isDone = false; !isDone; isDone = checkpoint.advance()) writeRandomVersions(writer, random, 3);
-        expect(store.engine.get('later', NOW)?.value).toBe('x');
+        expect(store.engine.get('later', LATEST_REVISION)?.value).toBe('x');
         if (lastIndex === 7) {
           expected = collectResults(store.engine);
           saveCheckpoint(store, { index: 7, term: 1 }, ['six']);
@@ -111,9 +111,9 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       const before = collectResults(store.engine, compactedRevision);
       const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
-      finishWork(store.engine);
-      while (!checkpoint.advance()) finishWork(store.engine);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
+      while (!checkpoint.advance()) finishBackgroundWork(store.engine);
+      finishBackgroundWork(store.engine);
       expect(collectResults(reopenAfterCrash(fs).engine, compactedRevision)).toEqual(before);
     });
 
@@ -132,7 +132,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         largestStepBytes = Math.max(largestStepBytes, fs.usedBytes - bytesBefore);
       expect(stepCount).toBeGreaterThan(10);
       expect(largestStepBytes).toBeLessThan(3 * 2 ** 20);
-      expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
+      expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, LATEST_REVISION)).length).toBe(15_000);
     });
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
@@ -213,7 +213,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       for (let index = 6; index < 10; index++) {
         writeRandomVersions(writer, new Random(index), 100);
         store.engine.compact(writer.revision - 20);
-        finishWork(store.engine);
+        finishBackgroundWork(store.engine);
         saveCheckpoint(store, { index, term: 2 });
       }
       const target = open(newDisk());
@@ -241,7 +241,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         const random = new Random(seed);
         saveCheckpoint(store, { index: 9, term: 2, config: ['x'] }, STATE_LINES);
         const { engine } = target;
-        const iterator = engine.scan(ALL_KEYS, NOW);
+        const iterator = engine.scan(ALL_KEYS, LATEST_REVISION);
         iterator.next();
         const incoming = transfer(store, target, random);
         expect(incoming.meta).toEqual({ index: 9, term: 2, config: ['x'] });

@@ -7,14 +7,14 @@ import { Random } from '../../src/lib/random.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import {
   type EngineFactory,
-  type EngineSubject,
+  type EngineUnderTest,
   FullHistoryEngine,
-  NOW,
+  LATEST_REVISION,
   VersionWriter,
   collectResults,
   readHistory,
   describeVersion,
-  finishWork,
+  finishBackgroundWork,
 } from '../support/version-model.ts';
 import { describeEngineEquivalence } from './engine-equivalence.ts';
 
@@ -61,7 +61,7 @@ export function describeVersionEngine(
   size?: { readonly sequences: number; readonly steps: number },
 ): void {
   describe(`VersionEngine conformance: ${name}`, () => {
-    let subject: EngineSubject;
+    let subject: EngineUnderTest;
     let engine: VersionEngine;
     let writer: VersionWriter;
 
@@ -79,7 +79,7 @@ export function describeVersionEngine(
       check();
       for (let i = 0; i < 3; i++) {
         subject.doBackgroundWork();
-        finishWork(engine);
+        finishBackgroundWork(engine);
         check();
       }
     };
@@ -94,10 +94,10 @@ export function describeVersionEngine(
 
     test('an empty engine returns no versions', () => {
       checkBeforeAndAfterFlush(() => {
-        expect(engine.get('a', NOW)).toBeUndefined();
-        expect([...engine.scan(ALL_KEYS, NOW)]).toEqual([]);
-        expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
-        expect(finishWork(engine)).toBeLessThan(10);
+        expect(engine.get('a', LATEST_REVISION)).toBeUndefined();
+        expect([...engine.scan(ALL_KEYS, LATEST_REVISION)]).toEqual([]);
+        expect([...engine.changes(ALL_KEYS, 0, LATEST_REVISION)]).toEqual([]);
+        expect(finishBackgroundWork(engine)).toBeLessThan(10);
         expect(engine.pressurePercent).toSatisfy((percent: number) => percent >= 0 && percent <= 100);
       });
     });
@@ -110,9 +110,9 @@ export function describeVersionEngine(
       const second = writer.put('a', EMPTY_VALUE, 2n ** 63n - 1n);
       writer.nextRevision(2);
       const tombstone = writer.delete('a');
-      writer.nextRevision(NOW - writer.revision);
+      writer.nextRevision(LATEST_REVISION - writer.revision);
       const last = writer.put('a', encodeUtf8('again'));
-      expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, NOW]);
+      expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, LATEST_REVISION]);
       const expectedByRevision: readonly (readonly [number, Version | undefined])[] = [
         [0, undefined],
         [3, undefined],
@@ -122,15 +122,15 @@ export function describeVersionEngine(
         [8, second],
         [9, tombstone],
         [10, tombstone],
-        [NOW - 1, tombstone],
-        [NOW, last],
+        [LATEST_REVISION - 1, tombstone],
+        [LATEST_REVISION, last],
       ];
       checkBeforeAndAfterFlush(() => {
         for (const [revision, version] of expectedByRevision)
           expect(describeVersion(engine.get('a', revision)), `at ${revision}`).toBe(describeVersion(version));
-        expect(engine.get('b', NOW)).toBeUndefined();
-        expect(engine.get('', NOW)).toBeUndefined();
-        expect(engine.get('A'.repeat(70_000), NOW)).toBeUndefined();
+        expect(engine.get('b', LATEST_REVISION)).toBeUndefined();
+        expect(engine.get('', LATEST_REVISION)).toBeUndefined();
+        expect(engine.get('A'.repeat(70_000), LATEST_REVISION)).toBeUndefined();
       });
     });
 
@@ -138,10 +138,10 @@ export function describeVersionEngine(
       for (const key of UNUSUAL_KEYS.toReversed()) put(key);
       const sortedKeys = UNUSUAL_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
       checkBeforeAndAfterFlush(() => {
-        expect(listKeys(engine.scan(ALL_KEYS, NOW))).toEqual(sortedKeys);
-        expect(listKeys(engine.changes(ALL_KEYS, 0, NOW))).toEqual(sortedKeys);
-        for (const key of UNUSUAL_KEYS) expect(engine.get(key, NOW)?.value).toBe(textToLatin1(key));
-        expect(engine.get('toString', NOW)).toBeUndefined();
+        expect(listKeys(engine.scan(ALL_KEYS, LATEST_REVISION))).toEqual(sortedKeys);
+        expect(listKeys(engine.changes(ALL_KEYS, 0, LATEST_REVISION))).toEqual(sortedKeys);
+        for (const key of UNUSUAL_KEYS) expect(engine.get(key, LATEST_REVISION)?.value).toBe(textToLatin1(key));
+        expect(engine.get('toString', LATEST_REVISION)).toBeUndefined();
       });
     });
 
@@ -149,14 +149,14 @@ export function describeVersionEngine(
       for (const key of UNUSUAL_KEYS) put(key);
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
       const model = new FullHistoryEngine();
-      for (const version of engine.changes(ALL_KEYS, 0, NOW)) model.put(version);
+      for (const version of engine.changes(ALL_KEYS, 0, LATEST_REVISION)) model.put(version);
       checkBeforeAndAfterFlush(() => {
         for (const start of bounds) {
           for (const end of [...bounds, undefined]) {
             const range: KeyRange = { start, end };
-            const expected = listKeys(model.scan(range, NOW));
-            expect(listKeys(engine.scan(range, NOW))).toEqual(expected);
-            expect(listKeys(engine.changes(range, 0, NOW))).toEqual(expected);
+            const expected = listKeys(model.scan(range, LATEST_REVISION));
+            expect(listKeys(engine.scan(range, LATEST_REVISION))).toEqual(expected);
+            expect(listKeys(engine.changes(range, 0, LATEST_REVISION))).toEqual(expected);
           }
         }
       });
@@ -172,7 +172,9 @@ export function describeVersionEngine(
       remove('never'); // 7
       checkBeforeAndAfterFlush(() => {
         expect(
-          [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => listKeys(engine.scan(ALL_KEYS, revision)).join('')),
+          [0, 1, 2, 3, 4, 5, 6, 7, LATEST_REVISION].map((revision) =>
+            listKeys(engine.scan(ALL_KEYS, revision)).join(''),
+          ),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
         expect(Array.from(engine.scan(ALL_KEYS, 5), describeVersion)).toEqual(
           ['a', 'b', 'c'].map((key) => describeVersion(engine.get(key, 5))),
@@ -187,12 +189,12 @@ export function describeVersionEngine(
       put('b'); // 4
       put('a'); // 5
       checkBeforeAndAfterFlush(() => {
-        expect(formatChanges(engine, 0, NOW)).toBe('a5 a2 b4 b3 b1');
+        expect(formatChanges(engine, 0, LATEST_REVISION)).toBe('a5 a2 b4 b3 b1');
         expect(formatChanges(engine, 1, 4)).toBe('a2 b4 b3');
         expect(formatChanges(engine, 2, 3)).toBe('b3');
         expect(formatChanges(engine, 3, 3)).toBe('');
         expect(formatChanges(engine, 4, 2)).toBe('');
-        expect(formatChanges(engine, 5, NOW)).toBe('');
+        expect(formatChanges(engine, 5, LATEST_REVISION)).toBe('');
         expect([...engine.changes({ start: 'a', end: 'b' }, 0, 4)].map(describeVersion)).toEqual([
           describeVersion(engine.get('a', 2)),
         ]);
@@ -208,10 +210,10 @@ export function describeVersionEngine(
       writer.put('large', largeValue);
       writer.put(longKey, largeValue.subarray(5, 100_000));
       checkBeforeAndAfterFlush(() => {
-        expect(engine.get('empty', NOW)?.value.length).toBe(0);
-        expect(engine.get('large', NOW)?.value === toLatin1(largeValue)).toBe(true);
-        expect(engine.get(longKey, NOW)?.value.length).toBe(99_995);
-        expect(listKeys(engine.scan(ALL_KEYS, NOW))).toEqual(['empty', 'large', longKey]);
+        expect(engine.get('empty', LATEST_REVISION)?.value.length).toBe(0);
+        expect(engine.get('large', LATEST_REVISION)?.value === toLatin1(largeValue)).toBe(true);
+        expect(engine.get(longKey, LATEST_REVISION)?.value.length).toBe(99_995);
+        expect(listKeys(engine.scan(ALL_KEYS, LATEST_REVISION))).toEqual(['empty', 'large', longKey]);
       });
     });
 
@@ -322,9 +324,9 @@ export function describeVersionEngine(
 
     test('an iterator ends on return(), whether started or not, and when the engine is closed', () => {
       for (const key of ['a', 'b', 'c']) put(key);
-      const startedIterator = engine.scan(ALL_KEYS, NOW);
+      const startedIterator = engine.scan(ALL_KEYS, LATEST_REVISION);
       startedIterator.next();
-      const unstartedIterator = engine.changes(ALL_KEYS, 0, NOW);
+      const unstartedIterator = engine.changes(ALL_KEYS, 0, LATEST_REVISION);
       for (const iterator of [startedIterator, unstartedIterator]) {
         iterator.return?.();
         iterator.return?.();
@@ -368,7 +370,7 @@ export function describeVersionEngine(
       ];
       for (const createKey of keyGenerators) for (let i = 0; i < 3000; i++) put(createKey(i), '');
       checkBeforeAndAfterFlush(() => {
-        const scannedKeys = listKeys(engine.scan(ALL_KEYS, NOW));
+        const scannedKeys = listKeys(engine.scan(ALL_KEYS, LATEST_REVISION));
         expect(scannedKeys.length).toBe(new Set(scannedKeys).size);
         expect(scannedKeys.length).toBe(9000);
         for (let i = 1; i < scannedKeys.length; i++)
@@ -381,11 +383,11 @@ export function describeVersionEngine(
       checkBeforeAndAfterFlush(() => {
         for (let revision = 1; revision <= 5000; revision += 37)
           expect(engine.get('hot', revision)?.revision).toBe(revision);
-        expect(Array.from(engine.changes(ALL_KEYS, 0, NOW)).length).toBe(5000);
+        expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION)).length).toBe(5000);
       });
       engine.compact(4990);
       checkBeforeAndAfterFlush(() => expect(engine.get('hot', 4990)?.revision).toBe(4990));
-      expect(engine.get('hot', NOW)?.version).toBe(5000);
+      expect(engine.get('hot', LATEST_REVISION)?.version).toBe(5000);
     });
   });
 

@@ -2,7 +2,7 @@ import {
   createGetRequest,
   createDeleteReply,
   createGetReply,
-  createUnmetReply,
+  createCasMismatchReply,
   createPutReply,
 } from '../support/requests.ts';
 import { MEMBERS_MAX, bootstrapConfig } from '../../src/raft/membership.ts';
@@ -144,8 +144,8 @@ const REPLIES: readonly Reply[] = [
   { kind: 'ok', index: MAX_SAFE },
   createPutReply(7, MAX_SAFE),
   createDeleteReply(4_294_967_296, true),
-  createUnmetReply(3),
-  createUnmetReply(3, encodeUtf8('now')),
+  createCasMismatchReply(3),
+  createCasMismatchReply(3, encodeUtf8('now')),
   createGetReply(undefined),
   ...HOSTILE_BYTES.map((value) => createGetReply(value)),
   { kind: 'session', id: 12 },

@@ -10,7 +10,7 @@ import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { makeLongWhere } from '../support/long.ts';
+import { markLongIfTitleMatches } from '../support/long.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 
@@ -235,7 +235,7 @@ class Writer {
 
 test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
   'no write fails or waits long when the leader crashes while 16 clients write at the followers: seed %i',
-  makeLongWhere(/seed [234]/),
+  markLongIfTitleMatches(/seed [234]/),
   (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
     const leader = network.runUntilElected().id;
@@ -244,7 +244,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
       const changes: string[] = [];
       const watch = network
         .host(node)
-        .running.watch({ range: createPrefixRange('w'), after: 0, prevKv: false }, { forward: true }, (event) => {
+        .runningNode.watch({ range: createPrefixRange('w'), after: 0, prevKv: false }, { forward: true }, (event) => {
           if (event.kind !== 'changes') return;
           changes.push(...event.changes.map(({ key, value }) => `${key}=${toLatin1(value)}`));
           pendingAcks.push(() => watch.requestMore());

@@ -85,22 +85,22 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
 
 test('a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running', () => {
   const { network } = startWithHistory(TINY_LSM);
-  const { fs, running } = network.host(1);
+  const { fs, runningNode } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
-  expect(() => readBackup(running.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
+  expect(() => readBackup(runningNode.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
   fs.capacityBytes = Infinity;
-  expect(readBackup(running.openBackup()).hasBucket('key')).toBe(true);
+  expect(readBackup(runningNode.openBackup()).hasBucket('key')).toBe(true);
 });
 
 describe.each(STORES)('a backup of the $kind engine', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = startWithHistory(storage);
     for (const retainedRevisions of [150, 40, 0]) {
-      write({ kind: 'compact', revision: network.host(1).running.summary.revision - retainedRevisions });
+      write({ kind: 'compact', revision: network.host(1).runningNode.summary.revision - retainedRevisions });
       const expected = queryHash(network, { kind: 'hash', revision: 0 });
       if (expected.kind !== 'hash') expect.fail(expected.kind);
       let stepCount = 0;
-      const file = readBackup(network.host(1).running.openBackup(), () => {
+      const file = readBackup(network.host(1).runningNode.openBackup(), () => {
         stepCount += 1;
         write(createPut(`key ${stepCount % 100}`, 'later'));
         if (stepCount === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
@@ -114,7 +114,7 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
     const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
-    const file = readBackup(network.host(1).running.openBackup());
+    const file = readBackup(network.host(1).runningNode.openBackup());
     const leases = Array.from(file.readBucket('lease'), decodeLeaseRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
@@ -136,7 +136,7 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
 
   test('is limited to four at a time, and fails when the node stops', () => {
     const { network } = startWithHistory(storage);
-    const node = network.host(1).running;
+    const node = network.host(1).runningNode;
     const backups = Array.from({ length: 5 }, () => node.openBackup());
     expect(backups[4]?.next()).toMatchObject({ kind: 'error', code: 'overloaded' });
     backups[0]?.close();

@@ -18,7 +18,7 @@ test('if the first initial member reaches no peer, it stays a follower and anoth
     network.link(other, 1, { isCut: true });
   }
   network.run(30);
-  expect(network.upHosts.map(({ running }) => running.status().raft.role)).toEqual(Array(3).fill('follower'));
+  expect(network.upHosts.map(({ runningNode }) => runningNode.status().raft.role)).toEqual(Array(3).fill('follower'));
   expect(network.runUntilElected().id).not.toBe(1);
 });
 
@@ -27,16 +27,16 @@ test('the first initial member does not disturb the leader when it restarts', ()
   network.run(30);
   network.crash(1);
   const newLeader = network.runUntilElected();
-  const { term } = newLeader.running.status().raft;
+  const { term } = newLeader.runningNode.status().raft;
   network.start(1);
   network.run(network.nowMs + 1000);
   expect(network.runUntilElected().id).toBe(newLeader.id);
-  expect(newLeader.running.status().raft.term).toBe(term);
+  expect(newLeader.runningNode.status().raft.term).toBe(term);
 });
 
 /** Returns whether node 1 leads at any time in the next ten seconds. */
 function becomesLeader(network: NodeNetwork): boolean {
-  return network.runUntil(() => network.host(1).running.status().raft.role === 'leader', 10_000);
+  return network.runUntil(() => network.host(1).runningNode.status().raft.role === 'leader', 10_000);
 }
 
 /** Adds nodes 2 and 3 to a cluster of one. */
@@ -48,7 +48,7 @@ function addTwoNodes(network: NodeNetwork): void {
     // Wait until the new node is a voter.
     network.run(network.nowMs + 1000);
   }
-  expect(network.host(3).running.status().raft.config.voters).toEqual([1, 2, 3]);
+  expect(network.host(3).runningNode.status().raft.config.voters).toEqual([1, 2, 3]);
 }
 
 describe('the only initial member of a cluster that has since grown, after losing its disk,', () => {
@@ -126,8 +126,10 @@ describe('the only initial member of a cluster that has since grown, after losin
     expect(becomesLeader(network)).toBe(true);
     network.heal();
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
-    expect(network.runUntil(() => network.host(1).running.getInvariantState().storage === 'failed', 10_000)).toBe(true);
-    expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
+    expect(network.runUntil(() => network.host(1).runningNode.getInvariantState().storage === 'failed', 10_000)).toBe(
+      true,
+    );
+    expect(network.host(1).runningNode.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({
       kind: 'done',
     });

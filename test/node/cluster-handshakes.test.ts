@@ -59,7 +59,7 @@ describe('handshakes in a cluster', () => {
     network.wipe(wipedNode);
     network.start(wipedNode);
     network.run(network.nowMs + 5000);
-    const { raft, keys } = network.host(wipedNode).running.status();
+    const { raft, keys } = network.host(wipedNode).runningNode.status();
     expect([raft.commit, keys]).toEqual([0, 0]);
     const remainingNodes = [1, 2, 3].filter((id) => id !== wipedNode);
     for (const id of remainingNodes) {
@@ -72,7 +72,7 @@ describe('handshakes in a cluster', () => {
     for (const id of remainingNodes) network.crash(id);
     for (const id of remainingNodes) network.start(id);
     network.run(network.nowMs + 5000);
-    expect(network.host(wipedNode).running.status().raft.commit).toBe(0);
+    expect(network.host(wipedNode).runningNode.status().raft.commit).toBe(0);
     expect(extractValue(network.submitAndWait(remainingNodes[0] ?? 0, createGetRequest('a')))).toBe('1');
   });
 });

@@ -168,7 +168,7 @@ describe('a cluster with a full disk', () => {
       code: 'storage_full',
     });
     expect(extractValue(network.submitAndWait(1, GET_BEFORE_KEY))).toBe('v'.repeat(300));
-    expect(host.running.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
+    expect(host.runningNode.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
     // The pending write was proposed before the node knew that its disk was full. Its outcome is reported as unknown, and it is
     // applied once there is space.
     expect(pendingWrite.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
@@ -191,13 +191,13 @@ describe('a cluster with a full disk', () => {
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== fullNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
     for (let i = 0; i < 20; i++) expect(network.submitAndWait(otherNode, putRequest(`k${i}`)).kind).toBe('done');
-    const node = host.running;
+    const node = host.runningNode;
     expect(node.status()).toMatchObject({ storage: 'full', raft: { role: 'follower' } });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 3000);
-    expect(host.running).toBe(node);
+    expect(host.runningNode).toBe(node);
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.host(otherNode).running.stateHash);
+    expect(node.stateHash).toBe(network.host(otherNode).runningNode.stateHash);
     expect(node.status().raft.durable).toBe(node.status().raft.last.index);
   });
 });
@@ -236,14 +236,14 @@ function createClusterWithBlockedInstall(storage: StorageChoice): NodeNetwork {
   const { fs } = network.host(3);
   fs.intercept = (call) => (isInstallCall(call) ? { kind: 'error', errno: 'ENOSPC' } : undefined);
   expect(network.start(3)).toBe(true);
-  expect(network.runUntil(() => network.host(3).running.status().storage === 'full', 5000)).toBe(true);
+  expect(network.runUntil(() => network.host(3).runningNode.status().storage === 'full', 5000)).toBe(true);
   return network;
 }
 
 describe('Node without space to install a received snapshot', () => {
   test.each(BOTH_ENGINES)('waits for space, and continues without a restart (%j)', (storage) => {
     const network = createClusterWithBlockedInstall(storage);
-    const node = network.host(3).running;
+    const node = network.host(3).runningNode;
     expect(node.status()).toMatchObject({ snapshotIndex: 0, raft: { applied: 0 } });
     // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without it.
     writeKeys(network, 100);
@@ -251,13 +251,13 @@ describe('Node without space to install a received snapshot', () => {
     expect(node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0, raft: { applied: 0 } });
     network.host(3).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
-    expect(network.host(3).running).toBe(node);
+    expect(network.host(3).runningNode).toBe(node);
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.leader?.running.stateHash);
+    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
     expect(node.status().raft.durable).toBe(node.status().raft.last.index);
     writeKeys(network, 50);
     network.run(network.nowMs + 1000);
-    expect(node.stateHash).toBe(network.leader?.running.stateHash);
+    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
   });
 
   test.each(BOTH_ENGINES)('loses nothing if the power fails while it waits for space (%j)', (storage) => {
@@ -267,9 +267,9 @@ describe('Node without space to install a received snapshot', () => {
     expect(network.start(3)).toBe(true);
     writeKeys(network, 10);
     network.run(network.nowMs + 3000);
-    const node = network.host(3).running;
+    const node = network.host(3).runningNode;
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.leader?.running.stateHash);
+    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
   });
 
   test('applies no later entry before the snapshot is installed', () => {
@@ -326,7 +326,7 @@ describe('Node without space to install a received snapshot', () => {
 
   test('stops permanently if the directory cannot be synced, even with ENOSPC', () => {
     const network = createClusterWithBlockedInstall({ kind: 'memory' });
-    const node = network.host(3).running;
+    const node = network.host(3).runningNode;
     network.host(3).fs.intercept = (call) =>
       call.kind === 'syncDirectory' ? { kind: 'error', errno: 'ENOSPC' } : undefined;
     network.run(network.nowMs + 1000);
@@ -355,12 +355,12 @@ describe('a restart on a full disk', () => {
       network.run(network.nowMs + 1000);
       expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`more ${id}`)).kind).toBe('done');
       network.run(network.nowMs + 500);
-      const { running } = network.host(id);
-      expect(running.status().storage).toBe('full');
+      const { runningNode } = network.host(id);
+      expect(runningNode.status().storage).toBe('full');
       fs.capacityBytes = Infinity;
       network.run(network.nowMs + 2000);
-      expect(running.status().storage).toBe('ok');
-      expect(running.status().raft.applied).toBe(network.leader?.running.status().raft.applied);
+      expect(runningNode.status().storage).toBe('ok');
+      expect(runningNode.status().raft.applied).toBe(network.leader?.runningNode.status().raft.applied);
     }
   });
 });
@@ -384,13 +384,13 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
   test('never fills up with old versions', () => {
     const network = new NodeNetwork({ nodes: 1, ...smallDiskOptions });
     network.runUntilElected();
-    const { fs, running } = network.host(1);
+    const { fs, runningNode } = network.host(1);
     fs.capacityBytes = 400_000;
     for (let i = 0; i < 1000; i++)
       expect(writeAfterPause(network, i, `k${i % 5}`), `write ${i}`).toMatchObject({ kind: 'done' });
-    expect(running.status()).toMatchObject({ storage: 'ok', keys: 5 });
-    expect(running.status().freeBytes).toBeGreaterThan(100_000);
-    expect(running.status().problems).toEqual([
+    expect(runningNode.status()).toMatchObject({ storage: 'ok', keys: 5 });
+    expect(runningNode.status().freeBytes).toBeGreaterThan(100_000);
+    expect(runningNode.status().problems).toEqual([
       expect.stringMatching(/^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are reserved /),
     ]);
   });
@@ -404,7 +404,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     for (; reply.kind === 'done'; reply = writeAfterPause(network, writeCount, `k${writeCount}`)) writeCount += 1;
     expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
     expect(writeCount).toBeGreaterThan(40);
-    expect(network.hosts.flatMap(({ running }) => running.status().problems)).toContainEqual(
+    expect(network.hosts.flatMap(({ runningNode }) => runningNode.status().problems)).toContainEqual(
       expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): make room$/),
     );
     for (let i = 0; i <= writeCount; i++)

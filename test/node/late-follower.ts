@@ -6,7 +6,7 @@ import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
-import { type TestNode, NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
+import { type TestHost, NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
@@ -97,12 +97,12 @@ function buildSnapshot(keyCount: number, valueBytes: number): Uint8Array {
 
 /** Returns whether node 3 has installed the snapshot. */
 export function isInstalled(network: NodeNetwork): boolean {
-  return network.host(3).isUp && network.host(3).running.status().snapshotIndex >= 1000;
+  return network.host(3).isUp && network.host(3).runningNode.status().snapshotIndex >= 1000;
 }
 
 /** Returns the state of node 3's replication progress on the leader `host`, such as probe or snapshot. */
-export function getNode3ReplicationMode(host: TestNode): string | undefined {
-  return host.running.status().raft.peers.find(({ id }) => id === 3)?.mode;
+export function getNode3ReplicationMode(host: TestHost): string | undefined {
+  return host.runningNode.status().raft.peers.find(({ id }) => id === 3)?.mode;
 }
 
 /** Runs until at least `bytes` of the snapshot have been sent to node 3. */

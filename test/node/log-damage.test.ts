@@ -260,9 +260,9 @@ describe('Node with a damaged log', () => {
     damageRecord(fs, 5, `${directory}/wal/000001.wal`);
     expect(network.start(damagedNode)).toBe(true);
     network.run(network.nowMs + 2000);
-    const repairedNode = network.host(damagedNode).running;
-    expect(repairedNode.status().raft.last).toEqual(network.host(leader).running.status().raft.last);
-    expect(repairedNode.stateHash).toBe(network.host(leader).running.stateHash);
+    const repairedNode = network.host(damagedNode).runningNode;
+    expect(repairedNode.status().raft.last).toEqual(network.host(leader).runningNode.status().raft.last);
+    expect(repairedNode.stateHash).toBe(network.host(leader).runningNode.stateHash);
     network.crash(leader);
     network.runUntilElected();
     expect(network.submitAndWait(damagedNode, putRequest('after')).kind).toBe('done');

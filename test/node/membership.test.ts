@@ -36,7 +36,7 @@ function startCluster(seed: number, joiningCount = 0, snapshotEntries = 100_000)
 }
 
 function readStatus(cluster: NodeNetwork, id: number): NodeStatus {
-  return cluster.host(id).running.status();
+  return cluster.host(id).runningNode.status();
 }
 
 /** Submits a membership change to a node, and retries while another change is in progress. */
@@ -63,8 +63,8 @@ function runUntilVoters(cluster: NodeNetwork, voters: readonly number[]): void {
   const hasConverged = (): boolean =>
     cluster.upHosts
       .filter((host) => voters.includes(host.id))
-      .every(({ running }) => {
-        const { config, configIndex, commit, applied } = running.status().raft;
+      .every(({ runningNode }) => {
+        const { config, configIndex, commit, applied } = runningNode.status().raft;
         const hasOnlyVoters = config.outgoing.length === 0 && config.learners.length === 0;
         return hasOnlyVoters && String(config.voters) === String(voters) && commit >= configIndex && applied === commit;
       });
@@ -139,7 +139,7 @@ describe('a membership change', () => {
   test('rejects an address that belongs to another node or is a client port, and suggests the right command', () => {
     const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) cluster.join();
-    for (const { running, id } of cluster.upHosts) running.setClientAddress(`host-${id}:9`);
+    for (const { runningNode, id } of cluster.upHosts) runningNode.setClientAddress(`host-${id}:9`);
     cluster.runUntilElected();
     expect(changeMembers(cluster, 1, add(4)).kind).toBe('ok');
     const invalidChanges: readonly (readonly [MemberChange, string])[] = [
@@ -431,7 +431,7 @@ describe('a node that lost its data directory', () => {
       cluster.wipe(id);
       cluster.start(id);
       cluster.run(cluster.nowMs + 5000);
-      return cluster.host(1).running.status().problems[0] ?? '';
+      return cluster.host(1).runningNode.status().problems[0] ?? '';
     };
     expect(wipeAndReadFirstProblem(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
     expect(wipeAndReadFirstProblem(3)).toMatch(

@@ -1,5 +1,5 @@
 /** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
-import { makeLongWhere } from '../support/long.ts';
+import { markLongIfTitleMatches } from '../support/long.ts';
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -313,7 +313,7 @@ function createPutRequest(text: string): Request {
 describe('a cluster on slow links', () => {
   test.each([1, 2, 3])(
     'holds no election while clients write, with a latency of up to 40 ms each way: seed %i',
-    makeLongWhere(/seed [23]/),
+    markLongIfTitleMatches(/seed [23]/),
     (seed) => {
       const network = new NodeNetwork({ nodes: 3, seed });
       network.runUntilElected();
@@ -352,7 +352,7 @@ describe('a cluster whose leader has a disk failure', () => {
       kind: 'error',
       code: 'storage_failed',
     });
-    expect(network.host(failedNode).running.status()).toMatchObject({
+    expect(network.host(failedNode).runningNode.status()).toMatchObject({
       storage: 'failed',
       raft: { role: 'follower' },
     });
@@ -361,11 +361,12 @@ describe('a cluster whose leader has a disk failure', () => {
     expect(network.submitAndWait(otherNode, createPutRequest('again')).kind).toBe('done');
     network.host(failedNode).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
-    expect(network.host(failedNode).running.status().storage).toBe('failed');
+    expect(network.host(failedNode).runningNode.status().storage).toBe('failed');
     network.cutPower(failedNode, 'worst');
     expect(network.start(failedNode)).toBe(true);
     const hasCaughtUp = (): boolean =>
-      network.host(failedNode).running.status().raft.applied === network.host(otherNode).running.status().raft.applied;
+      network.host(failedNode).runningNode.status().raft.applied ===
+      network.host(otherNode).runningNode.status().raft.applied;
     expect(network.runUntil(hasCaughtUp, 5000)).toBe(true);
     expect(extractValue(network.submitAndWait(failedNode, createGetRequest('k')))).toBe('again');
   });

@@ -19,7 +19,7 @@ test.each(['memory', 'lsm'] as const)(
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
       // Each log entry and each version of the key takes a megabyte. Versions are not counted for the LSM engine, which keeps
       // most of them on disk.
-      const { raft, engine } = network.host(1).running.status();
+      const { raft, engine } = network.host(1).runningNode.status();
       const loggedEntries = Math.min(i, raft.last.index - raft.first);
       peakMegabytes = Math.max(peakMegabytes, loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));
     }

@@ -130,7 +130,7 @@ describe.each(STORAGE_CHOICES)('operations and queries ($kind)', (storage) => {
       let reply: Reply | undefined;
       network
         .host(id)
-        .running.submit(request, { forward: true, retryInNodeSession: true }, (response) => (reply = response));
+        .runningNode.submit(request, { forward: true, retryInNodeSession: true }, (response) => (reply = response));
       network.run(network.nowMs + 1000);
       return reply;
     };
@@ -189,7 +189,7 @@ describe.each(STORAGE_CHOICES)('operations and queries ($kind)', (storage) => {
     for (const { id } of network.hosts) network.cutPower(id, 'worst');
     for (const { id } of network.hosts) network.start(id);
     network.runUntilElected();
-    const status = network.leader?.running.status();
+    const status = network.leader?.runningNode.status();
     expect(status?.snapshotIndex).toBeGreaterThan(10);
     expect(status?.engine.kind).toBe(storage.kind);
     const result = read(network, 1, 'k3');
@@ -321,7 +321,7 @@ describe('a leader, without any client request,', () => {
     expect(network.runUntil(() => network.leader?.id !== leader, 60_000)).toBe(true);
     runOperation(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
     network.run(network.nowMs + 10_000);
-    const getApplied = (node: number): number => network.host(node).running.getInvariantState().raft.applied;
+    const getApplied = (node: number): number => network.host(node).runningNode.getInvariantState().raft.applied;
     const targetIndex = getApplied(follower);
     // Transfer leadership to the third node. A new leader sends its entries once to every follower, including one whose disk is
     // full. This lets the former leader apply them.
@@ -386,7 +386,7 @@ describe('a leader, without any client request,', () => {
     for (let i = 0; i < 100; i++) runOperation(network, leader, put('k', String(i)));
     network.run(network.nowMs + 500);
     for (const host of network.hosts) {
-      const { revision, compactedRevision } = host.running.status();
+      const { revision, compactedRevision } = host.runningNode.status();
       expect(revision).toBe(101);
       expect(compactedRevision).toBeGreaterThan(70);
       expect(compactedRevision).toBeLessThanOrEqual(82);

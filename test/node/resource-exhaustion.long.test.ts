@@ -32,7 +32,7 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   const leader = network.leader?.id ?? 0;
   for (let i = 0; i < 30; i++) expect(network.submitAndWait(leader, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
-  return { network, leader, term: network.host(leader).running.status().raft.term };
+  return { network, leader, term: network.host(leader).runningNode.status().raft.term };
 }
 
 function fillDisks(network: NodeNetwork, ids: readonly number[], freeBytes = 0): void {
@@ -57,7 +57,7 @@ function timeRequest(
 describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) => {
   test.each([3, 5])('keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)', (nodes) => {
     const { network, leader, term } = startCluster({ storage, nodes });
-    const originalNodes = network.hosts.map(({ running }) => running);
+    const originalNodes = network.hosts.map(({ runningNode }) => runningNode);
     fillDisks(
       network,
       network.hosts.map(({ id }) => id),
@@ -65,14 +65,14 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     const inFlightWrite = network.submit(leader, createPutRequest('in flight'));
     for (let round = 0; round < 5; round++) {
       network.run(network.nowMs + 1000);
-      for (const { id, running } of network.hosts) {
+      for (const { id, runningNode } of network.hosts) {
         expect(timeRequest(network, id, GET)).toMatchObject({
           reply: { kind: 'read', result: { keyValue: { value: encodeUtf8('v'.repeat(300)) } } },
         });
         const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
         expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
         expect(elapsedMs).toBeLessThan(100);
-        expect(running.status().storage).toBe('full');
+        expect(runningNode.status().storage).toBe('full');
       }
       expect(network.leader?.id).toBe(leader);
     }
@@ -84,9 +84,9 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     for (const { id } of network.hosts)
       expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
     network.run(network.nowMs + 1000);
-    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
-    expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
-    const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
+    expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
+    expect(network.hosts.map(({ runningNode }) => runningNode)).toEqual(originalNodes);
+    const hashes = new Set(network.hosts.map(({ runningNode }) => runningNode.stateHash));
     expect(hashes.size).toBe(1);
     expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
   });
@@ -160,7 +160,7 @@ describe('a cluster in which some disks are full', () => {
       network.run(network.nowMs + 700);
       expect(network.submitAndWait(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
     }
-    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
+    expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
   });
 });
 
@@ -169,7 +169,7 @@ const needsDescriptor = ({ kind }: Call): boolean => ['create', 'open', 'list', 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
   test('waits for a descriptor, suggests raising the limit, and recovers without a restart', () => {
     const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
-    const { fs, running } = network.host(1);
+    const { fs, runningNode } = network.host(1);
     const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
       needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
@@ -180,7 +180,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     });
     expect(network.submitAndWait(1, GET).kind).toBe('read');
     // The state `short` means that a resource other than disk space is exhausted.
-    expect(running.status().storage).toBe('short');
+    expect(runningNode.status().storage).toBe('short');
     const diskEvents = network
       .host(1)
       .takeEvents()
@@ -189,9 +189,9 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     fs.intercept = undefined;
     network.run(network.nowMs + 2000);
     expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
-    expect(network.host(1).running).toBe(running);
+    expect(network.host(1).runningNode).toBe(runningNode);
     network.run(network.nowMs + 2000);
-    expect(running.status().storage).toBe('ok');
+    expect(runningNode.status().storage).toBe('ok');
   });
 
   test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN'] as const)(
@@ -199,7 +199,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     (errno) => {
       for (let callOffset = 1; callOffset < 400; callOffset += 41) {
         const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
-        const { fs, running } = network.host(1);
+        const { fs, runningNode } = network.host(1);
         const firstFaultyCall = fs.callCount + callOffset;
         const mayFail = (call: Call): boolean =>
           errno.endsWith('MFILE') || errno === 'ENFILE' ? needsDescriptor(call) : !call.kind.startsWith('sync');
@@ -213,12 +213,12 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         network.run(network.nowMs + 3000);
         // If a read failed while an entry was being applied, the state in memory is incomplete. A restart applies the entry again
         // from the log.
-        if (running.mustRestart) {
+        if (runningNode.mustRestart) {
           network.crash(1);
           expect(network.start(1)).toBe(true);
           network.run(network.nowMs + 1000);
         }
-        expect(network.host(1).running.status().storage, `call ${callOffset}`).toBe('ok');
+        expect(network.host(1).runningNode.status().storage, `call ${callOffset}`).toBe('ok');
         expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
       }
     },

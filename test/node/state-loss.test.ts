@@ -2,7 +2,7 @@
  * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot has repaired
  * it.
  */
-import { LONG, makeLongWhere } from '../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -95,10 +95,10 @@ function hasFailedRead(network: NodeNetwork, id: number): boolean {
 }
 
 function expectRepaired(network: NodeNetwork, id: number): void {
-  const { running } = network.host(id);
-  const leader = network.leader?.running ?? running;
-  expect(running.status().raft.last).toEqual(leader.status().raft.last);
-  expect(running.stateHash).toBe(leader.stateHash);
+  const { runningNode } = network.host(id);
+  const leader = network.leader?.runningNode ?? runningNode;
+  expect(runningNode.status().raft.last).toEqual(leader.status().raft.last);
+  expect(runningNode.stateHash).toBe(leader.stateHash);
 }
 
 describe.each([
@@ -110,22 +110,22 @@ describe.each([
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const damagedNode = leader === 1 ? 2 : 1;
-    const before = network.host(damagedNode).running.status();
+    const before = network.host(damagedNode).runningNode.status();
     network.crash(damagedNode);
     const { fs } = network.host(damagedNode);
     const dataDirectory = findDataDirectory(fs);
     const name = damageFiles(fs, `${dataDirectory}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
     expect(network.start(damagedNode)).toBe(true);
-    const { running } = network.host(damagedNode);
-    expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
-    expect(running.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
-    expect(running.getInvariantState().isAbstaining).toBe(true);
+    const { runningNode } = network.host(damagedNode);
+    expect(runningNode.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
+    expect(runningNode.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
+    expect(runningNode.getInvariantState().isAbstaining).toBe(true);
     expect(takeEventLog(network, damagedNode)).toMatch(
       /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
-    expect(running.getInvariantState().isAbstaining).toBe(false);
+    expect(runningNode.getInvariantState().isAbstaining).toBe(false);
     expect(takeEventLog(network, damagedNode)).toContain('votes again: the lost entries are restored');
     expectRepaired(network, damagedNode);
     // The node votes again, so it and one other node can elect a leader and accept writes.
@@ -145,7 +145,7 @@ describe.each([
     else {
       // A table is read only when a request needs it.
       expect(hasFailedRead(network, leader)).toBe(true);
-      expect(network.host(leader).running.mustRestart).toBe(true);
+      expect(network.host(leader).runningNode.mustRestart).toBe(true);
       expect(takeEventLog(network, leader)).toContain('starts again without its data');
       network.crash(leader);
       expect(network.start(leader)).toBe(true);
@@ -171,7 +171,7 @@ describe.each([
       expect(() => network.start(1)).toThrow(CorruptionError);
     } else {
       expect(hasFailedRead(network, 1)).toBe(true);
-      expect(network.host(1).running.mustRestart).toBe(false);
+      expect(network.host(1).runningNode.mustRestart).toBe(false);
       expect(takeEventLog(network, 1)).toMatch(/stops voting and acknowledging: Cannot read table "data\/lsm\//);
     }
     expect(fs.list('data/wal')).toEqual(names);
@@ -203,51 +203,55 @@ afterEach(() => void vi.restoreAllMocks());
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', LSM_STORAGE],
-] as const)('inconsistent data with valid checksums, with the %s engine', makeLongWhere(/lsm/), (_, storage) => {
-  const folders = ['wal', 'snapshots', 'lsm'];
+] as const)(
+  'inconsistent data with valid checksums, with the %s engine',
+  markLongIfTitleMatches(/lsm/),
+  (_, storage) => {
+    const folders = ['wal', 'snapshots', 'lsm'];
 
-  test('a checkpoint that cannot be restored makes every start fail, and no file is changed', () => {
-    breakCheckpoints();
-    const network = startClusterWithData(storage);
-    for (const id of [1, 2, 3]) {
-      network.crash(id);
-      const { fs } = network.host(id);
+    test('a checkpoint that cannot be restored makes every start fail, and no file is changed', () => {
+      breakCheckpoints();
+      const network = startClusterWithData(storage);
+      for (const id of [1, 2, 3]) {
+        network.crash(id);
+        const { fs } = network.host(id);
+        const before = readChecksums(fs, folders);
+        for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
+        expect(readChecksums(fs, folders)).toEqual(before);
+        expectNothingSetAside(fs);
+      }
+    });
+
+    test('a missing file stops the node', () => {
+      const network = startClusterWithData(storage);
+      network.crash(1);
+      const { fs } = network.host(1);
+      for (const path of readChecksums(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
       const before = readChecksums(fs, folders);
-      for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
-      expect(readChecksums(fs, folders)).toEqual(before);
+      expect(() => network.start(1)).toThrow(CorruptionError);
+      // Opening the log truncates the zeros at its end, so only the names are compared.
+      expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
       expectNothingSetAside(fs);
-    }
-  });
+    });
 
-  test('a missing file stops the node', () => {
-    const network = startClusterWithData(storage);
-    network.crash(1);
-    const { fs } = network.host(1);
-    for (const path of readChecksums(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
-    const before = readChecksums(fs, folders);
-    expect(() => network.start(1)).toThrow(CorruptionError);
-    // Opening the log truncates the zeros at its end, so only the names are compared.
-    expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
-    expectNothingSetAside(fs);
-  });
-
-  test('a snapshot from the leader that cannot be restored stops the follower, which keeps its own checkpoint', () => {
-    const network = startClusterWithData(storage);
-    const laggingNode = network.leader?.id === 1 ? 2 : 1;
-    network.crash(laggingNode);
-    breakCheckpoints();
-    for (let i = 0; i < 300; i++) expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
-    network.run(network.nowMs + 500);
-    vi.restoreAllMocks();
-    network.start(laggingNode);
-    network.run(network.nowMs + 3000);
-    expect(takeEventLog(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
-    expectNothingSetAside(network.host(laggingNode).fs);
-    network.crash(laggingNode);
-    expect(network.start(laggingNode)).toBe(true);
-    expect(network.host(laggingNode).running.status().keys).toBeGreaterThan(50);
-  });
-});
+    test('a snapshot from the leader that cannot be restored stops the follower, which keeps its own checkpoint', () => {
+      const network = startClusterWithData(storage);
+      const laggingNode = network.leader?.id === 1 ? 2 : 1;
+      network.crash(laggingNode);
+      breakCheckpoints();
+      for (let i = 0; i < 300; i++) expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
+      network.run(network.nowMs + 500);
+      vi.restoreAllMocks();
+      network.start(laggingNode);
+      network.run(network.nowMs + 3000);
+      expect(takeEventLog(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
+      expectNothingSetAside(network.host(laggingNode).fs);
+      network.crash(laggingNode);
+      expect(network.start(laggingNode)).toBe(true);
+      expect(network.host(laggingNode).runningNode.status().keys).toBeGreaterThan(50);
+    });
+  },
+);
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
   const appendHeader = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
@@ -333,7 +337,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
   test.each([
     ['its intact records refer to an old checkpoint, or to none', LSM_STORAGE],
     ['its intact records refer to tables that were since merged', compactingStorage],
-  ])('is repaired by peers if %s', makeLongWhere(/merged/), (_, storage) => {
+  ])('is repaired by peers if %s', markLongIfTitleMatches(/merged/), (_, storage) => {
     for (const zeroedFraction of [0.3, 0.999]) {
       const network = startClusterWithData(storage);
       const damagedNode = network.leader?.id === 1 ? 2 : 1;

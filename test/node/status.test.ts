@@ -3,21 +3,21 @@ import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { type TestNode, NodeNetwork } from '../support/node-network.ts';
+import { type TestHost, NodeNetwork } from '../support/node-network.ts';
 
 /** Waits for an election, lets the cluster settle for a second, and returns the leader. */
-function waitForLeader(network: NodeNetwork): TestNode {
+function waitForLeader(network: NodeNetwork): TestHost {
   network.runUntilElected();
   network.run(network.nowMs + 1000);
   return network.runUntilElected();
 }
 
-function readStatus({ running }: TestNode): Required<NodeStatus> {
-  return running.localStatus();
+function readStatus({ runningNode }: TestHost): Required<NodeStatus> {
+  return runningNode.localStatus();
 }
 
-function getLeaseRemainingMs(network: NodeNetwork, { id, running }: TestNode): number {
-  return Math.max(0, running.status().raft.leaseUntilMs - network.readClock(id));
+function getLeaseRemainingMs(network: NodeNetwork, { id, runningNode }: TestHost): number {
+  return Math.max(0, runningNode.status().raft.leaseUntilMs - network.readClock(id));
 }
 
 describe('the status of a node', () => {
@@ -37,14 +37,14 @@ describe('the status of a node', () => {
 
   test('reports the target of a leadership transfer while the transfer lasts', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
-    const { id, running } = waitForLeader(network);
+    const { id, runningNode } = waitForLeader(network);
     const to = (id % 3) + 1;
     network.link(id, to, { isCut: true });
     const request = network.submit(id, { kind: 'transferLeader', to });
     network.run(network.nowMs + 10);
-    expect(running.status().raft.transferTo).toBe(to);
+    expect(runningNode.status().raft.transferTo).toBe(to);
     expect(network.runUntil(() => request.outcome !== undefined, 5000)).toBe(true);
-    expect(network.hosts.map((host) => host.running.status().raft.transferTo)).toEqual([0, 0, 0]);
+    expect(network.hosts.map((host) => host.runningNode.status().raft.transferTo)).toEqual([0, 0, 0]);
     expect(request.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
   });
 

@@ -153,8 +153,8 @@ describe('replication', () => {
       nodes: 2,
       seed: 1,
       disks: new Map([
-        [1, { terms: leaderTerms }],
-        [2, { terms: followerTerms }],
+        [1, { entryTerms: leaderTerms }],
+        [2, { entryTerms: followerTerms }],
       ]),
       onTrace: (_, { event, packet }) => {
         if (event?.kind === 'reject') rejectionCount += 1;

@@ -381,29 +381,32 @@ describe('§5.3 log replication', () => {
     ['d', [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7], 0],
     ['e', [1, 1, 1, 4, 4, 4, 4], 2],
     ['f', [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3], 3],
-  ])('Figure 7 (%s): the follower ends with the leader’s log after few rejections', (_name, terms, rejectionsMax) => {
-    // The leader n1 and a third node have the same log, so n1 wins the election even without the vote of n2.
-    const disks = new Map<number, InitialDisk>([
-      [1, { terms: LEADER_TERMS, term: 7 }],
-      [2, { terms, term: 7 }],
-      [3, { terms: LEADER_TERMS, term: 7 }],
-    ]);
-    let rejections = 0;
-    const network = new RaftNetwork({
-      nodes: 3,
-      seed: 1,
-      disks,
-      onTrace: (_, { event }) => {
-        if (event?.kind === 'reject') rejections += 1;
-      },
-    });
-    network.step(1, { kind: 'campaign' });
-    network.deliverAll();
-    expect(network.leader?.id).toBe(1);
-    expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
-    expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
-    expect(rejections).toBeLessThanOrEqual(rejectionsMax);
-  });
+  ])(
+    'Figure 7 (%s): the follower ends with the leader’s log after few rejections',
+    (_name, entryTerms, rejectionsMax) => {
+      // The leader n1 and a third node have the same log, so n1 wins the election even without the vote of n2.
+      const disks = new Map<number, InitialDisk>([
+        [1, { entryTerms: LEADER_TERMS, term: 7 }],
+        [2, { entryTerms, term: 7 }],
+        [3, { entryTerms: LEADER_TERMS, term: 7 }],
+      ]);
+      let rejections = 0;
+      const network = new RaftNetwork({
+        nodes: 3,
+        seed: 1,
+        disks,
+        onTrace: (_, { event }) => {
+          if (event?.kind === 'reject') rejections += 1;
+        },
+      });
+      network.step(1, { kind: 'campaign' });
+      network.deliverAll();
+      expect(network.leader?.id).toBe(1);
+      expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
+      expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
+      expect(rejections).toBeLessThanOrEqual(rejectionsMax);
+    },
+  );
 });
 
 describe('§5.4.1 election restriction', () => {

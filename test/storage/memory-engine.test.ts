@@ -10,22 +10,22 @@ import type { Version } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import {
-  type EngineSubject,
+  type EngineUnderTest,
   FullHistoryEngine,
-  NOW,
+  LATEST_REVISION,
   VersionWriter,
   collectResults,
   describeVersion,
-  finishWork,
+  finishBackgroundWork,
 } from '../support/version-model.ts';
 
-function createEngineUnderTest(): EngineSubject {
+function createEngineUnderTest(): EngineUnderTest {
   const engine = new MemoryEngine();
   return { engine, doBackgroundWork: () => {}, close: () => engine.clear() };
 }
 
 /** Creates an engine that is occasionally reloaded from its own versions. Reloading must not change any read result. */
-function createReloadingEngineUnderTest(random: Random): EngineSubject {
+function createReloadingEngineUnderTest(random: Random): EngineUnderTest {
   const engine = new MemoryEngine();
   let compactedRevision = 0;
   let iteratorCount = 0;
@@ -94,7 +94,7 @@ function listRetained(model: FullHistoryEngine, compactedRevision: number): read
 function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
   const retained: Version[] = [];
   let newerVersion: Version | undefined;
-  for (const version of model.changes(ALL_KEYS, 0, NOW)) {
+  for (const version of model.changes(ALL_KEYS, 0, LATEST_REVISION)) {
     if (newerVersion?.key !== version.key) newerVersion = undefined;
     const isSuperseded = newerVersion !== undefined && newerVersion.revision <= compactedRevision;
     if (!isSuperseded && (newerVersion !== undefined || version.revision > compactedRevision || version.version > 0))
@@ -117,7 +117,7 @@ describe('MemoryEngine', () => {
     ])
       expect(() => engine.put({ ...version, ...overrides })).toThrow(/Revision|revision order/);
     expect(() => engine.put({ ...version, sub: 4 })).toThrow('changes a key at most once');
-    expect(engine.get('y', NOW)).toBeUndefined();
+    expect(engine.get('y', LATEST_REVISION)).toBeUndefined();
   });
 
   test('doBackgroundWork() drops exactly the versions that compact() has made obsolete, and the statistics count the remaining ones', () => {
@@ -125,10 +125,12 @@ describe('MemoryEngine', () => {
       const { engine, model } = createFilledEngine('drop', 2000);
       engine.compact(compactedRevision);
       engine.compact(0);
-      finishWork(engine);
+      finishBackgroundWork(engine);
       const retained = listRetainedWithTombstones(model, compactedRevision);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(retained.map(describeVersion));
-      const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
+      expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
+        retained.map(describeVersion),
+      );
+      const bytes = [...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
       );
@@ -143,12 +145,12 @@ describe('MemoryEngine', () => {
       writer.nextRevision();
       writer.put(i % 3 === 0 ? 'hot' : String(i % 1000), encodeUtf8('x'));
     }
-    engine.compact(NOW);
+    engine.compact(LATEST_REVISION);
     expect(engine.stats).toMatchObject({ versions: 20_000 });
     const versionsBefore = engine.versionCount;
     expect(engine.doBackgroundWork()).toBe(true);
     expect(versionsBefore - engine.versionCount).toBeLessThan(2000);
-    expect(finishWork(engine)).toBeGreaterThan(15);
+    expect(finishBackgroundWork(engine)).toBeGreaterThan(15);
     // About one version remains for each of the 1,001 keys.
     expect(engine.versionCount).toBeLessThan(1100);
     expect(engine.doBackgroundWork()).toBe(false);
@@ -159,7 +161,7 @@ describe('MemoryEngine', () => {
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
     engine.compact(900);
-    finishWork(engine);
+    finishBackgroundWork(engine);
     expect(engine.versionCount).toBe(listRetainedWithTombstones(model, 400).length);
     scan.return?.();
     expect(engine.doBackgroundWork()).toBe(false);
@@ -173,13 +175,15 @@ describe('MemoryEngine', () => {
       writer.nextRevision();
       writer.delete(String(key));
     }
-    engine.compact(NOW);
-    finishWork(engine);
+    engine.compact(LATEST_REVISION);
+    finishBackgroundWork(engine);
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
-    expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
+    expect([...engine.changes(ALL_KEYS, 0, LATEST_REVISION)]).toEqual([]);
     writer.nextRevision();
     writer.put('5', encodeUtf8('new'));
-    expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([describeVersion(model.get('5', NOW))]);
+    expect([...engine.scan(ALL_KEYS, LATEST_REVISION)].map(describeVersion)).toEqual([
+      describeVersion(model.get('5', LATEST_REVISION)),
+    ]);
   });
 
   test('freeze() yields the versions that a compaction would keep, even if versions are added and dropped during the iteration', () => {
@@ -227,18 +231,20 @@ describe('MemoryEngine', () => {
     const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
-    const openScan = copy.scan(ALL_KEYS, NOW);
-    copy.replace(engine.changes(ALL_KEYS, 0, NOW));
+    const openScan = copy.scan(ALL_KEYS, LATEST_REVISION);
+    copy.replace(engine.changes(ALL_KEYS, 0, LATEST_REVISION));
     expect(openScan.next().done).toBe(true);
     expect(collectResults(copy)).toEqual(collectResults(model));
     expect(copy.stats).toEqual(engine.stats);
     expect(() => copy.put(model.versions.at(-1) ?? expect.fail())).toThrow('in revision order');
     copy.compact(600);
-    finishWork(copy);
-    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
+    finishBackgroundWork(copy);
+    expect(Array.from(copy.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
       listRetainedWithTombstones(model, 600).map(describeVersion),
     );
-    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow('newest version first');
+    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].toReversed())).toThrow(
+      'newest version first',
+    );
   });
 
   test('frees the memory of dropped versions', () => {
@@ -259,7 +265,7 @@ describe('MemoryEngine', () => {
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
     const usedMbBeforeCompaction = measureUsedMb();
     engine.compact(100);
-    finishWork(engine);
+    finishBackgroundWork(engine);
     expect(usedMbBeforeCompaction - measureUsedMb()).toBeGreaterThan(90);
     expect(engine.versionCount).toBe(1);
   });
@@ -274,7 +280,7 @@ describe('MemoryEngine', () => {
     expect(engine.findCompactionRevision(2_000_000)).toBe(0);
     const revision = engine.findCompactionRevision(450_000);
     engine.compact(revision);
-    finishWork(engine);
+    finishBackgroundWork(engine);
     // The current version and the four before it remain.
     expect([revision, engine.versionCount]).toEqual([2996, 5]);
     expect(engine.findCompactionRevision(450_000)).toBe(0);

@@ -9,7 +9,7 @@ import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { DIRECTORY, readContents, newDisk, saveCheckpoint, writeRandomVersions } from '../support/checkpoints.ts';
 import { buildSnapshotBytes } from '../support/snapshots.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { NOW, VersionWriter, finishWork } from '../support/version-model.ts';
+import { LATEST_REVISION, VersionWriter, finishBackgroundWork } from '../support/version-model.ts';
 
 function openStore(fs: CrashFileSystem): MemoryStore {
   return new MemoryStore({ fs, directory: DIRECTORY });
@@ -63,7 +63,7 @@ describe('MemoryStore', () => {
       const store = openStore(fs);
       writeRandomVersions(new VersionWriter([store.engine]), new Random('same'), 300);
       store.engine.compact(200);
-      if (shouldFinishCompaction) finishWork(store.engine);
+      if (shouldFinishCompaction) finishBackgroundWork(store.engine);
       saveCheckpoint(store, { index: 3, term: 1 });
       return Buffer.from(fs.peekFile(getSnapshotPath(3))).toString();
     });
@@ -104,7 +104,7 @@ describe('MemoryStore', () => {
     expect(() => store.beginCheckpoint({ index: 1, term: 1 }, [])).toThrow('ENOSPC');
     fs.intercept = undefined;
     store.engine.compact(100);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
     // At most one version remains for each of the 61 keys.
     expect(store.engine.versionCount).toBeLessThan(62);
     saveCheckpoint(store, { index: 1, term: 1 });
@@ -129,10 +129,10 @@ describe('MemoryStore', () => {
       writeRandomVersions(writer, new Random('held'), 100);
       const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
       store.engine.compact(writer.revision);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
       const versionsBefore = store.engine.versionCount;
       endCheckpoint(checkpoint);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
       expect(store.engine.versionCount).toBeLessThan(versionsBefore);
       expect(fs.openFileCount).toBe(0);
     }
@@ -156,7 +156,7 @@ describe('MemoryStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const checkpoint = store.beginCheckpoint({ index: 6, term: 2 }, ['x']);
-    const scan = store.engine.scan(ALL_KEYS, NOW);
+    const scan = store.engine.scan(ALL_KEYS, LATEST_REVISION);
     checkpoint.advance();
     store.close();
     expect(fs.openFileCount).toBe(0);

@@ -31,7 +31,7 @@ const shouldOmit = (random: Random, depth: number): boolean => depth > DEPTH_MAX
 function generateBytes(random: Random): Uint8Array {
   return Uint8Array.from({ length: random.pick([0, 1, 3, 127, 128, 300]) }, () => random.int(0, 255));
 }
-/** Structured values that random generation would never produce. */
+/** Fallback values for schemas whose constraints random generation would never satisfy. */
 const STRUCTURED_VALUES: readonly unknown[] = [
   '0123456789abcdef',
   bootstrapConfig([1, 2, 3]),

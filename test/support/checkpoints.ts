@@ -17,7 +17,7 @@ import { type VersionWriter, collectResults } from './version-model.ts';
 
 export const DIRECTORY = 'data/checkpoints';
 
-/** Opens a store as at the start of a process. `random` chooses sizes and other settings that may vary. */
+/** Opens a store as a starting node does. `random` chooses sizes and other settings that may vary. */
 export type StoreFactory = (fs: CrashFileSystem, directory: string, random: Random) => CheckpointStore;
 
 /** Everything that can be read from a store. Stores with the same data have equal contents. */
@@ -59,7 +59,7 @@ export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   return copy;
 }
 
-/** Reads the newest checkpoint, and all data from `oldestRevision` on. */
+/** Reads the metadata of the newest checkpoint, and all data from `oldestRevision` on. */
 export function readContents(store: CheckpointStore, oldestRevision = 0): StoreContents {
   return { newest: store.newestCheckpoint, readResults: collectResults(store.engine, oldestRevision) };
 }
@@ -77,7 +77,7 @@ export function saveCheckpoint(
     onStep();
     store.engine.doBackgroundWork();
   }
-  return expect.fail('The checkpoint never ends');
+  return expect.fail('The checkpoint never finishes');
 }
 
 /** Writes random puts and deletes over a few dozen keys. */
@@ -107,7 +107,7 @@ export function readParts(source: SnapshotSource): readonly (readonly [number, U
   const parts: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < source.totalBytes;) {
     const bytes = source.read(offset);
-    if (bytes.length === 0 || bytes.length > 65_536) expect.fail(`a part of ${bytes.length} bytes`);
+    if (bytes.length === 0 || bytes.length > 65_536) expect.fail(`Invalid part size: ${bytes.length} bytes`);
     parts.push([offset, bytes]);
     offset += bytes.length;
   }
@@ -143,7 +143,7 @@ export function verifyIncoming(incoming: IncomingCheckpoint): string {
     const result = incoming.verify();
     if (result.kind !== 'inProgress') return result.kind;
   }
-  return expect.fail('The verification never ends');
+  return expect.fail('The verification never finishes');
 }
 
 /** Sends the newest checkpoint of one store to another, where it is verified but not yet installed. */

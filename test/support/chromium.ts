@@ -22,7 +22,7 @@ const POLL_MS = 15;
 
 /** Starts a browser without pages. The caller closes it. */
 export function launchChromium(): Promise<Browser> {
-  assert(CHROMIUM_PATH !== undefined, 'There is no Chromium');
+  assert(CHROMIUM_PATH !== undefined, 'Chromium is not installed');
   return chromium.launch({ executablePath: CHROMIUM_PATH, args: FLAGS });
 }
 

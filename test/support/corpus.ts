@@ -12,7 +12,7 @@ import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
 export interface CorpusEntry {
   readonly profile: ProfileName;
   readonly seed: number;
-  /** The numbers of the generated faults to leave out. */
+  /** The generated faults to leave out, each identified by its number within the run. */
   readonly omit?: readonly number[];
   /** The mutant of this run: the name of the rule or safety hook that is broken. The run must detect it. */
   readonly broken?: string;

@@ -128,7 +128,7 @@ export class FakeCluster implements ClusterHandle {
   }
 
   /**
-   * Sets up the state that the golden frames show. Node 1 has a diverged log, and node 2 is behind. With five nodes, node 4 is
+   * Sets up the state that the golden files of the UI show. Node 1 has a diverged log, and node 2 is behind. With five nodes, node 4 is
    * frozen and node 5 has crashed.
    */
   setUpGoldenScene(): void {
@@ -290,20 +290,20 @@ export class FakeCluster implements ClusterHandle {
     return {
       write,
       set: async (key, value) => (await write(key, value)).revision,
-      get: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
+      get: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
       read: (key) => {
         const revision = this.#getNode(this.#leader).log.length + 1;
         return respond(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
       },
       getText: (key) => respond(`get ${String(key)}`, read(key)),
       delete: (key) => respond(`delete ${String(key)}`, read(key) !== undefined),
-      clear: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
+      clear: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
       scan: () => new PagedScan(async function* none() {}),
       cas: (key, expected) => respond(`cas ${String(key)}`, read(key) === String(expected)),
       async *watch() {},
-      transaction: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
-      increment: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
-      lock: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
+      transaction: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
+      increment: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
+      lock: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
       close: () => respond('close', undefined),
       [Symbol.asyncDispose]: () => respond('close', undefined),
     };

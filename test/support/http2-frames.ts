@@ -49,7 +49,7 @@ export interface ReceivedFrame {
   readonly payload: Buffer;
 }
 
-/** Splits what was written into frames. */
+/** Splits a byte stream into frames. */
 export function parseFrames(bytes: Buffer): readonly ReceivedFrame[] {
   const frames: ReceivedFrame[] = [];
   for (let offset = 0; offset < bytes.length;) {
@@ -66,8 +66,8 @@ export function parseFrames(bytes: Buffer): readonly ReceivedFrame[] {
 }
 
 /** The server side of a connection whose client is the test. The server handles input synchronously. */
-export class Conversation {
-  readonly connection: Http2Connection;
+export class TestConnection {
+  readonly server: Http2Connection;
   /** The events at the server, in order. */
   readonly events: string[] = [];
   readonly streams: Map<number, Http2Stream> = new Map();
@@ -87,7 +87,7 @@ export class Conversation {
         else this.#pendingWriteCallbacks.push(done);
       },
     });
-    this.connection = new Http2Connection(this.socket, {
+    this.server = new Http2Connection(this.socket, {
       role: 'server',
       onRequest: (stream, fields) => {
         this.streams.set(stream.id, stream);
@@ -114,7 +114,7 @@ export class Conversation {
   }
 
   read(): readonly ReceivedFrame[] {
-    this.connection.flush();
+    this.server.flush();
     return parseFrames(Buffer.concat(this.#writtenChunks.splice(0)));
   }
 
@@ -125,10 +125,10 @@ export class Conversation {
 }
 
 /** Opens a connection that has completed its handshake. */
-export function openConversation(options: Partial<Http2Options> = {}, readsResponses = true): Conversation {
-  const conversation = new Conversation(options, readsResponses);
-  conversation.send(PREFACE, buildSettings());
-  return conversation;
+export function openTestConnection(options: Partial<Http2Options> = {}, readsResponses = true): TestConnection {
+  const testConnection = new TestConnection(options, readsResponses);
+  testConnection.send(PREFACE, buildSettings());
+  return testConnection;
 }
 
 /** Returns the error code with which the connection was ended, or undefined if it is still open. */

@@ -9,7 +9,7 @@ import { afterAll, beforeAll } from 'vitest';
 const DEFAULT_STRIDE = 23;
 let currentStride = DEFAULT_STRIDE;
 
-/** Returns the distance between two positions that a test tries. */
+/** Returns the step for a test that samples positions in its input. With a step of 23, it tries every 23rd bit or byte. */
 export function getStride(): number {
   return currentStride;
 }

@@ -1,4 +1,6 @@
-/** Generates operations and queries over few keys, values, leases and revisions, so that they often collide. */
+/**
+ * Generates random operations and queries. They use only a few keys, values, leases and revisions, so that they often conflict.
+ */
 import type {
   Compare,
   CompareResult,

@@ -31,7 +31,10 @@ export interface ModelEvent {
 
 interface ModelLease {
   readonly ttlSeconds: number;
-  /** The index of the entry that granted or renewed the lease. It is reset to 0 once a `leaseClock` entry covers that index. */
+  /**
+   * The log index of the entry that granted or renewed the lease. A `leaseClock` entry resets it to 0 if its `applied` is at
+   * least this index.
+   */
   renewedAtIndex: number;
 }
 
@@ -189,7 +192,7 @@ export class KvModel {
     return { kind: 'put', revision: this.revision + 1, previous };
   }
 
-  /** Returns the lease of the put, or a new lease for this key alone. */
+  /** Returns the lease id that the put names. If the put has a TTL instead, creates a single-key lease and returns its id. */
   #resolveLease({ lease }: Put): bigint {
     const ttlMs = decodeSingleKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;

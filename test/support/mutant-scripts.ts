@@ -14,7 +14,7 @@ import { createRaftScript } from './raft-script.ts';
 export type Detection = InvariantName | 'expectation';
 
 /**
- * Runs a script of the core (`raft/…`) or of whole nodes (`node/…`), given by its path below `scripts`.
+ * Runs a core script or a node script. The name `raft/x` means test/raft/scripts/x, and `node/x` means test/node/scripts/x.
  *
  * @param mutantName the name of the rule or safety hook to break, or undefined for the correct system
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.

@@ -1,6 +1,6 @@
 /**
- * A simulated cluster for scripts and tests, which send requests, cause faults and control single messages. It has the same
- * nodes, disks, links and time as seeded runs, but no random faults.
+ * A simulated cluster for scripts and tests, which send requests, inject faults and control individual messages. It uses the same
+ * simulated nodes, disks, links and clocks as the fuzzer, but injects no random faults.
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -60,10 +60,10 @@ const DEFAULT_PLAN: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
   broken: undefined,
 };
 
-/** A node with its disk, running or not. */
-export class TestNode {
+/** A simulated machine. It has a disk, and a node that may be running or down. */
+export class TestHost {
   readonly id: NodeId;
-  /** Why the node is down, as a phrase that follows the word "it". */
+  /** Why the node is down. The text completes a sentence that starts with "it", as in "it was never started". */
   downReason = 'was never started';
   /** The time until which a disk call blocks the node. */
   stalledUntilMs = 0;
@@ -84,7 +84,7 @@ export class TestNode {
     return this.#sim.node !== undefined;
   }
 
-  get running(): Node {
+  get runningNode(): Node {
     return defined(this.#sim.node, `running node ${this.id} (it ${this.downReason})`);
   }
 
@@ -100,8 +100,8 @@ export class TestNode {
 
 /** Time passes only in {@link NodeNetwork.run} and the methods that use it. */
 export class NodeNetwork {
-  readonly #hosts: readonly TestNode[];
-  readonly #simHost: InProcessHost;
+  readonly #hosts: readonly TestHost[];
+  readonly #inProcessHost: InProcessHost;
   readonly #scheduler: Scheduler;
   readonly #invariants: InvariantChecker;
   readonly #responseChecker: ResponseChecker = new ResponseChecker();
@@ -112,7 +112,7 @@ export class NodeNetwork {
   #isStarting = false;
   #lastDownResult: Extract<HostResult, { readonly kind: 'down' }> | undefined;
   /** Called after each turn (one batch of input that a node handles), unless the node went down in that turn. */
-  afterTurn: (host: TestNode) => void = () => undefined;
+  afterTurn: (host: TestHost) => void = () => undefined;
 
   /** Starts all nodes. */
   constructor(options: NodeNetworkOptions) {
@@ -120,7 +120,7 @@ export class NodeNetwork {
     const ids = Array.from({ length: nodes + SPARE_NODES }, (_, i) => i + 1);
     const { voters = ids.slice(0, nodes) } = plan;
     this.#invariants = new InvariantChecker({ voters });
-    this.#simHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
+    this.#inProcessHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
       plan: { ...DEFAULT_PLAN, ...plan, voters, seed: String(seed), raft },
@@ -133,7 +133,7 @@ export class NodeNetwork {
         dropsFramesOnRestart: false,
       },
       quality: DEFAULT_QUALITY,
-      host: this.#simHost,
+      host: this.#inProcessHost,
       observer: {
         onNodeStarted: (node, bootId) => {
           if (this.#shouldCheckInvariants) this.#invariants.recordStart(node, bootId);
@@ -156,12 +156,12 @@ export class NodeNetwork {
         },
       },
     });
-    this.#hosts = this.#scheduler.nodes.map(({ id }) => new TestNode(id, this.#simHost.node(id)));
+    this.#hosts = this.#scheduler.nodes.map(({ id }) => new TestHost(id, this.#inProcessHost.node(id)));
     this.#nodeCount = nodes;
     for (const { id } of this.hosts) this.start(id);
   }
 
-  /** Controls single messages. */
+  /** Lets a test hold, drop, duplicate and reorder individual messages. */
   get messages(): MessageControl<InFlightMessage> {
     return this.#scheduler.messages;
   }
@@ -175,34 +175,34 @@ export class NodeNetwork {
     return this.#scheduler.node(id).clock.read(this.nowMs);
   }
 
-  get hosts(): readonly TestNode[] {
+  get hosts(): readonly TestHost[] {
     return this.#hosts.slice(0, this.#nodeCount);
   }
 
-  get upHosts(): readonly TestNode[] {
+  get upHosts(): readonly TestHost[] {
     return this.hosts.filter((host) => host.isUp);
   }
 
-  host(id: NodeId): TestNode {
+  host(id: NodeId): TestHost {
     return at(this.#hosts, id - 1);
   }
 
   /** The leader of the highest term among running nodes. */
-  get leader(): TestNode | undefined {
+  get leader(): TestHost | undefined {
     const { leader } = this.#scheduler;
     return leader === 0 ? undefined : this.host(leader);
   }
 
-  /** Sets what a disk keeps after a power cut during a call. */
+  /** Sets which unsynced writes survive a power cut that is injected into a disk call. */
   set crashMode(mode: CrashMode) {
-    for (const { id } of this.#hosts) this.#simHost.node(id).crashMode = mode;
+    for (const { id } of this.#hosts) this.#inProcessHost.node(id).crashMode = mode;
   }
 
-  /** Runs until a node leads. */
-  runUntilElected(): TestNode {
+  /** Runs until a leader is elected, and returns its host. */
+  runUntilElected(): TestHost {
     assert(
       this.runUntil(() => this.leader !== undefined, 20_000),
-      'Nobody is elected',
+      'No leader was elected',
     );
     return defined(this.leader, 'leader');
   }
@@ -237,7 +237,7 @@ export class NodeNetwork {
     this.partition([[id], this.#hosts.map((host) => host.id).filter((other) => other !== id)]);
   }
 
-  /** Repairs every link, and drops no more messages. */
+  /** Repairs every link, and stops dropping messages. */
   heal(): void {
     this.messages.stopDropping();
     this.#scheduler.network.heal(DEFAULT_QUALITY);
@@ -246,7 +246,7 @@ export class NodeNetwork {
   /**
    * Starts a node from its disk.
    *
-   * @returns whether the node runs, which it does not if the disk failed or lost power during the start
+   * @returns true if the node is running, or false if the disk failed or lost power during startup
    * @throws CorruptionError if the disk is damaged
    */
   start(id: NodeId): boolean {
@@ -288,7 +288,7 @@ export class NodeNetwork {
     this.#scheduler.tamperWithDisk(id, { kind: 'copy' });
   }
 
-  /** Replaces the disk of a stopped node by the copy. */
+  /** Replaces the disk of a stopped node with the copy that `backUp()` made. */
   restoreBackup(id: NodeId): void {
     this.stopChecking();
     this.#scheduler.tamperWithDisk(id, { kind: 'swap' });
@@ -306,7 +306,7 @@ export class NodeNetwork {
   /** Makes the current disk call of a node last until `untilMs`. Must be called during that call. */
   stall(id: NodeId, untilMs: number): void {
     this.host(id).stalledUntilMs = untilMs;
-    this.#simHost.node(id).disk.busyMs += untilMs - this.nowMs;
+    this.#inProcessHost.node(id).disk.busyMs += untilMs - this.nowMs;
   }
 
   /** Sends a request to a node. */
@@ -331,7 +331,7 @@ export class NodeNetwork {
     this.#scheduler.run(untilMs);
   }
 
-  /** Runs until `isDone` holds after an event. Returns false if that takes longer than `withinMs`. */
+  /** Runs until `isDone` returns true, checking after each event. Returns false if that takes longer than `withinMs`. */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     return isDone() || this.#scheduler.run(this.nowMs + withinMs, isDone);
   }
@@ -343,13 +343,13 @@ export class NodeNetwork {
     this.#pendingRequests.delete(id);
   }
 
-  #handleNodeDown(host: TestNode, result: Extract<HostResult, { readonly kind: 'down' }>, isInTurn: boolean): void {
+  #handleNodeDown(host: TestHost, result: Extract<HostResult, { readonly kind: 'down' }>, isInTurn: boolean): void {
     host.stalledUntilMs = 0;
     if (this.#shouldCheckInvariants) this.#invariants.recordDown(host.id, result, isInTurn);
     this.#lastDownResult = result;
     const { cause, reason } = result;
     if (!isInTurn) host.downReason = reason;
-    else host.downReason = cause === 'powerCut' ? 'lost power in a call' : `stopped: ${reason}`;
+    else host.downReason = cause === 'powerCut' ? 'lost power during a disk call' : `stopped: ${reason}`;
     if (cause === 'bug') throw new Error(reason);
   }
 }

@@ -9,7 +9,7 @@
  *   send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
  *   fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
  *   power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
- *   back-up 2 · restore 2       copies its disk as it is now · replaces the disk of a stopped node with the copy
+ *   back-up 2 · restore 2       copies the node's disk · replaces the disk of a stopped node with the copy
  *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   makes the nth such disk call fail;
  *                               fail 2 all EIO   makes every disk call fail from now on
  *   stall 2 5s                  the node's next sync takes that long
@@ -21,7 +21,7 @@
  *   data [1…] · files 1 wal|snapshots
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained this text
+ *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained "some words"
  */
 import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
@@ -32,7 +32,7 @@ import type { SafetyHooks } from '../../src/node/safety-hooks.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { Rules } from '../../src/raft/rules.ts';
 import type { Fault } from '../../src/sim/engine/disk.ts';
-import { type TestNode, NodeNetwork, type NodeNetworkOptions, type Submission } from './node-network.ts';
+import { type TestHost, NodeNetwork, type NodeNetworkOptions, type Submission } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { ExpectationFailure, getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
 import {
@@ -119,7 +119,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#getHost(node);
       const { path, bytes } = findFile(fs, directory, '');
-      // A log file is extended in advance, so the records end before the file does.
+      // A segment file is preallocated, so the records end before the file does.
       const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.overwriteFile(path, bytes.subarray(0, end - Number(count)));
       this.#cluster.stopChecking();
@@ -223,7 +223,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     this.#eventLines = [];
   }
 
-  #afterTurn(host: TestNode): void {
+  #afterTurn(host: TestHost): void {
     this.#printDelayed();
     for (const { kind, text } of host.takeEvents()) {
       this.#eventLines.push(`n${host.id} ${text}`);
@@ -232,7 +232,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     this.#printResponses();
   }
 
-  #printFromNode(host: TestNode, text: string): void {
+  #printFromNode(host: TestHost, text: string): void {
     const atMs = host.stalledUntilMs;
     if (atMs > this.#cluster.nowMs) this.#delayedOutput.push({ atMs, text });
     else this.#printNow(text);
@@ -263,7 +263,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
    * `getFault` is called again at the next matching disk call.
    */
   #intercept(node: NodeId, kind: string, path: string, getFault: () => Fault | 'later' | undefined): void {
-    assert(isCallKind(kind), `Not a call of a disk: ${kind}`);
+    assert(isCallKind(kind), `Unknown kind of disk call: ${kind}`);
     const { fs } = this.#getHost(node);
     const previousIntercept = fs.intercept;
     fs.intercept = (call) => {
@@ -282,7 +282,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       this.#printNow(`n${node} does not start: ${this.#cluster.host(node).downReason}`);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
-      this.#cluster.host(node).downReason = `refused its disk: ${error.message}`;
+      this.#cluster.host(node).downReason = `found its disk corrupt: ${error.message}`;
       this.#printNow(`n${node} refuses to start: ${error.message}`);
     }
   }
@@ -316,7 +316,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       case 'change':
         return { kind: 'changeMembers', changes: args.map(parseMemberChange) };
       default:
-        throw new Error(`Not a request: ${verb}`);
+        throw new Error(`Unknown request: ${verb}`);
     }
   }
 
@@ -364,11 +364,11 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
 
   #getSubmission(name: string): Submission {
     const submission = this.#requests.get(name);
-    assert(submission !== undefined, `Nothing is named ${name}`);
+    assert(submission !== undefined, `There is no request named ${name}`);
     return submission;
   }
 
-  #getHost(node: string | NodeId | undefined): TestNode {
+  #getHost(node: string | NodeId | undefined): TestHost {
     return this.#cluster.host(parseId(String(node)));
   }
 

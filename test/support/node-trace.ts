@@ -4,13 +4,13 @@ import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, toLatin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import type { TestNode } from './node-network.ts';
+import type { TestHost } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
 import { getConditionFields, findFieldMismatch } from './script-parsing.ts';
 
 export function formatReply(outcome: Reply | 'lost'): string {
-  if (outcome === 'lost') return 'lost with the node';
+  if (outcome === 'lost') return 'lost because the node crashed';
   switch (outcome.kind) {
     case 'ok':
       return `ok at ${outcome.index}`;
@@ -54,8 +54,8 @@ export function classifyReply(outcome: Reply | 'lost' | undefined): string {
 }
 
 /** Returns the fields of a running node that conditions can test. */
-function getNodeFields(host: TestNode): ReadonlyMap<string, string> {
-  const { raft, snapshotIndex, storage, members, revision } = host.running.status();
+function getNodeFields(host: TestHost): ReadonlyMap<string, string> {
+  const { raft, snapshotIndex, storage, members, revision } = host.runningNode.status();
   return getConditionFields(raft, {
     snapshot: snapshotIndex,
     revision,
@@ -66,7 +66,7 @@ function getNodeFields(host: TestNode): ReadonlyMap<string, string> {
   });
 }
 
-export function formatStatus(host: TestNode): string {
+export function formatStatus(host: TestHost): string {
   if (!host.isUp) return `n${host.id} is down: it ${host.downReason}`;
   const fields = getNodeFields(host);
   const names = ['term', 'vote', 'first', 'last', 'commit', 'applied', 'snapshot', 'disk'];
@@ -74,17 +74,20 @@ export function formatStatus(host: TestNode): string {
 }
 
 /** Formats all key-values in the store of a running node. */
-export function formatData(host: TestNode): string {
+export function formatData(host: TestHost): string {
   return host.isUp ? host.keyValueText : 'is down';
 }
 
 /** Lists the files in one directory of a node, with their sizes. */
-export function listFiles(host: TestNode, directory: string): readonly string[] {
+export function listFiles(host: TestHost, directory: string): readonly string[] {
   const path = `data/${directory}`;
   return host.fs.list(path).map((name) => `${name} ${host.fs.peekFile(`${path}/${name}`).length}`);
 }
 
-/** Finds the first file below `data/<directory>` that contains `text`, and the offset. An empty `text` selects the last file. */
+/**
+ * Finds the first file in `data/<directory>` that contains `text`, and the offset of `text` in it. If `text` is empty, returns
+ * the last file.
+ */
 export function findFile(
   fs: CrashFileSystem,
   directory: string,
@@ -106,9 +109,9 @@ export function findDifference(actual: string, expected: string): string | undef
 }
 
 /** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
-export function hasConverged(hosts: readonly TestNode[]): boolean {
+export function hasConverged(hosts: readonly TestHost[]): boolean {
   const members = hosts
-    .map(({ running }) => ({ running, ...running.getInvariantState() }))
+    .map(({ runningNode }) => ({ running: runningNode, ...runningNode.getInvariantState() }))
     .filter(({ raft, storage }) => raft.config.voters.length > 0 && storage === 'ok');
   const leader = members.find(({ raft }) => raft.role === 'leader');
   if (leader === undefined) return false;
@@ -124,14 +127,14 @@ export function hasConverged(hosts: readonly TestNode[]): boolean {
 /**
  * Returns the hash of the data without the session count, since a script may show what happens after a node has lost sessions.
  */
-function getDataHash(node: TestNode['running']): string {
+function getDataHash(node: TestHost['runningNode']): string {
   return node.stateHash.split('/')[0] ?? '';
 }
 
 /** Compares a node with `field=value` pairs, or with `down`. Returns the actual state if it differs, and otherwise undefined. */
-export function findNodeMismatch(host: TestNode, expected: readonly string[]): string | undefined {
+export function findNodeMismatch(host: TestHost, expected: readonly string[]): string | undefined {
   const isDownExpected = expected[0] === 'down';
   if (!host.isUp) return isDownExpected ? undefined : 'a node that is down';
-  if (isDownExpected) return 'a node that runs';
+  if (isDownExpected) return 'a running node';
   return findFieldMismatch(getNodeFields(host), expected);
 }

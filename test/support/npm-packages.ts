@@ -1,6 +1,6 @@
 /**
- * Installs packages that only some tests need into node_modules/.cache. Other versions of Node.js come from the same packages
- * that the `node` package uses.
+ * Installs packages that only some tests need into node_modules/.cache. Node.js binaries come from the `node-<platform>-<arch>`
+ * packages, which the npm package `node` also uses.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';

@@ -9,7 +9,7 @@ const PORTS_PER_BLOCK = 16;
 const WORKER_COUNT = 8;
 const BLOCKS_PER_WORKER = 125;
 const worker = Number(process.env['VITEST_POOL_ID'] ?? 0) % WORKER_COUNT;
-/** The block that was allocated last. This process will not reuse it soon. */
+/** The block that was allocated last. Blocks are used in rotation, so that a port is not reused soon. */
 let lastBlock = Math.floor(Math.random() * BLOCKS_PER_WORKER);
 
 /** Returns the first of `count` consecutive free ports, below the range of ephemeral ports. */
@@ -21,7 +21,7 @@ export async function findFreePorts(count: number): Promise<number> {
     const availability = await Promise.all(ports.map(isFree));
     if (availability.every(Boolean)) return firstPort;
   }
-  throw new Error(`No ${count} free ports`);
+  throw new Error(`Cannot find ${count} consecutive free ports`);
 }
 
 function isFree(port: number): Promise<boolean> {

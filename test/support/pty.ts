@@ -1,5 +1,5 @@
 /**
- * Runs a shell in a real terminal, under a private tmux server. Without tmux, or with OXIDE_KV_PTY=script, it uses `script` and a
+ * Runs a shell in a real terminal, under a private tmux server. Without tmux, or with OXIDE_KV_PTY=script, it uses script(1) and a
  * terminal emulator.
  */
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
@@ -10,7 +10,7 @@ export const PROMPT = 'ready$';
 const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --norc --noprofile`;
 const SIZE = { columns: 120, rows: 40 };
 const TIMEOUT_MS = 15_000;
-/** Each poll of tmux spawns a process, which takes longer the more memory this process uses. */
+/** Polling is infrequent because each poll spawns tmux, and spawning is slow when the test process uses much memory. */
 const POLL_MS = 200;
 
 /** The modes of the terminal itself, independent of what it shows. */
@@ -47,7 +47,8 @@ export async function pollScreen(pty: Pty, description: string, matches: (screen
   for (;;) {
     const screen = pty.screen();
     if (matches(screen)) return;
-    if (Date.now() > deadline) throw new Error(`Not within ${TIMEOUT_MS} ms: ${description}\n${screen}`);
+    if (Date.now() > deadline)
+      throw new Error(`Timed out after ${TIMEOUT_MS} ms waiting for: ${description}\n${screen}`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
@@ -126,7 +127,7 @@ class ScriptPty implements Pty {
     for (const name of names) {
       const control = /^C-([a-z])$/.exec(name)?.[1];
       const text = KEY_SEQUENCES.get(name) ?? name;
-      // Ctrl and a letter send the letter's position in the alphabet, and the code of "a" is 97.
+      // Ctrl+A sends 1, Ctrl+B sends 2, and so on. The character code of "a" is 97.
       this.#child.stdin?.write(control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96));
     }
   }

@@ -1,7 +1,7 @@
 /**
  * Simulates Raft cores for scripts and tests. Nothing happens by itself. The caller delivers, drops, duplicates and reorders each
- * message, lets time pass, and completes disk writes. The cores are the same `CoreCluster` as in seeded runs, with the same
- * invariants.
+ * message, lets time pass, and completes disk writes. It uses the same `CoreCluster` and checks the same invariants as the
+ * fuzzer.
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -30,10 +30,10 @@ export type TraceListener = (
 
 /** The contents of a disk before the first start. */
 export interface InitialDisk {
-  /** The term must be at least the last term of the log. */
+  /** The node's current term. It is raised to the term of the last log entry if it is lower. */
   readonly term?: Term;
   /** The term of each entry. Entries with the same index and term have the same command. */
-  readonly terms?: readonly Term[];
+  readonly entryTerms?: readonly Term[];
 }
 
 export interface NetworkOptions {
@@ -80,7 +80,7 @@ export class RaftNetwork {
     return this.#cluster.nodes;
   }
 
-  get running(): readonly Replica[] {
+  get runningNodes(): readonly Replica[] {
     return this.#cluster.runningNodes;
   }
 
@@ -135,12 +135,12 @@ export class RaftNetwork {
     this.messages.startDropping(({ from, to }) => findGroup(from) !== findGroup(to));
   }
 
-  /** Ends every cut. */
+  /** Repairs every link. */
   heal(): void {
     this.messages.stopDropping();
   }
 
-  /** Returns the time at which the timer of a running node fires, on the clock of the network. */
+  /** Returns the time at which the timer of a running node fires, in simulation time rather than on the node's own clock. */
   getDeadlineMs(node: Replica): number {
     return node.clock.toTrueTime(node.core.deadlineMs);
   }
@@ -161,7 +161,7 @@ export class RaftNetwork {
     throw new ExpectationFailure('The network never becomes quiet');
   }
 
-  /** Lets time pass up to `untilMs`, and delivers all packets at once. */
+  /** Lets time pass up to `untilMs`, and delivers each packet without delay. */
   run(untilMs: number): void {
     this.deliverAll();
     this.advance(untilMs, () => this.deliverAll());
@@ -172,7 +172,7 @@ export class RaftNetwork {
     const limitMs = this.nowMs + withinMs;
     this.deliverAll();
     while (!isDone()) {
-      const running = this.running.filter((node) => !node.isTimerFrozen);
+      const running = this.runningNodes.filter((node) => !node.isTimerFrozen);
       const nextMs = Math.min(...running.map((node) => this.getDeadlineMs(node)));
       if (nextMs > limitMs) return false;
       this.advance(Math.max(nextMs, this.nowMs), () => this.deliverAll());
@@ -226,7 +226,7 @@ export class RaftNetwork {
     this.#cluster.persist(this.node(id), count);
   }
 
-  /** Lets the disk of a node fail. */
+  /** Makes the disk of a node fail. */
   failDisk(id: NodeId): void {
     this.node(id).hasDiskFailed = true;
     this.step(id, { kind: 'persistFailed' });
@@ -262,7 +262,7 @@ export class RaftNetwork {
     assert(this.#cluster.wipe(this.node(id)), 'The removal is not committed');
   }
 
-  /** Takes a snapshot at `index`, at most the applied one, and compacts the log before it. */
+  /** Takes a snapshot at `index`, or at the applied index if that is lower, and compacts the log up to the snapshot. */
   compact(id: NodeId, index: LogIndex): void {
     const node = this.node(id);
     this.#cluster.compactAt(node, Math.min(index, node.appliedIndex), 0);
@@ -340,12 +340,12 @@ export class RaftNetwork {
 /** Sets up the clock and disk of a node. */
 function setUpReplica({ id, clock, disk }: Replica, { disks, clockRates }: NetworkOptions): void {
   clock.setRate(clockRates?.get(id) ?? 1, 0);
-  const { term = 0, terms = [] } = disks?.get(id) ?? {};
-  for (const [i, entryTerm] of terms.entries()) {
+  const { term = 0, entryTerms = [] } = disks?.get(id) ?? {};
+  for (const [i, entryTerm] of entryTerms.entries()) {
     const payload = encodeCommand(0, encodeUtf8(`${i + 1}@${entryTerm}`));
     disk.log.push(makeEntry({ term: entryTerm, index: i + 1, kind: 'command', payload }));
   }
-  disk.hardState = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
+  disk.hardState = { term: Math.max(term, entryTerms.at(-1) ?? 0), vote: 0, commit: 0 };
 }
 
 /** Builds a plan without randomness. */

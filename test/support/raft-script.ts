@@ -12,13 +12,13 @@
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
  *   run 500ms                  lets time pass and delivers every message immediately
- *   damage 2 after=3           a stopped node loses its log after index 3, and knows how long its log was
+ *   damage 2 after=3           a stopped node loses its entries after index 3, but knows how long its log was
  *   damage 2 after=3 unknown-size   the same, but the node does not know how long its log was
  *   damage 2 after=3 unnoticed the same, but the node does not know that it lost anything
- *   damage 2 after=3 reverted  the same, but the entries after 3 that the node had when the script began reappear
+ *   damage 2 after=3 reverted  the same, but the lost entries are replaced by those of the node's initial log
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
- *   sync 2 held|auto           writes wait for `persist 2 [count]` (held), or persist at once (auto);  fail 2  the disk fails
+ *   sync 2 held|auto           held: writes wait for `persist 2 [count]`; auto: they persist at once;  fail 2  the disk fails
  *   exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
  *   client-waiting 2 on|off    a client waits at this node for entries to be applied
  *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
@@ -141,7 +141,7 @@ class CoreCommands implements ScriptCluster<Packet> {
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     const cores = this.#cores;
     if (first === 'converged')
-      return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
+      return hasConverged(cores.runningNodes) ? undefined : cores.nodes.map(formatLog).join(' and ');
     if (first === 'committed') return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
     if (first === 'applied') {
       const entries = cores.getAppliedEntries(cores.node(parseId(second))).filter((entry) => entry.kind === 'command');
@@ -164,8 +164,8 @@ class CoreCommands implements ScriptCluster<Packet> {
     const nodes = Number(getOption(args, 'nodes') ?? 3);
     const disks = new Map<NodeId, InitialDisk>();
     for (let node = 1; node <= nodes; node++) {
-      const terms = getOption(args, `n${node}`)?.split(',').map(Number) ?? [];
-      disks.set(node, { terms, term: Number(getOption(args, `t${node}`) ?? getOption(args, 'term') ?? 0) });
+      const entryTerms = getOption(args, `n${node}`)?.split(',').map(Number) ?? [];
+      disks.set(node, { entryTerms, term: Number(getOption(args, `t${node}`) ?? getOption(args, 'term') ?? 0) });
     }
     const parsePerNodeOption = (name: string): ReadonlyMap<NodeId, number> =>
       new Map(
@@ -208,7 +208,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     const after = Number(getOption(args, 'after'));
     node.disk.damage(after, damageKind);
     if (!args.includes('reverted')) return;
-    const initialLog = defined(this.#initialLogs.get(parseId(args[0])), 'the first log of the node');
+    const initialLog = defined(this.#initialLogs.get(parseId(args[0])), 'initial log of the node');
     node.disk.hardState = { ...node.disk.hardState, commit: Math.min(node.disk.hardState.commit, after) };
     for (const entry of initialLog.slice(after)) node.disk.log.push(entry);
   }

@@ -19,7 +19,7 @@ export type Packet = {
 } & (
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: ModelSnapshot }
-  /** `bootId` belongs to the node that sent the snapshot. That node ignores the report if it has restarted since. */
+  /** `bootId` is the boot id of the snapshot's sender. The sender ignores the report if it has restarted since. */
   | { readonly kind: 'report'; readonly ok: boolean; readonly bootId: number }
 );
 

@@ -34,9 +34,9 @@ export const PAGES: readonly string[] = [
   ...README_FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
 ];
 
-/** Returns the code blocks whose opening line ends in `mark`, from one page or from all. */
-export function findBlocks(mark: string, page = PAGES.join('\n')): readonly string[] {
-  const pattern = new RegExp(`^\`\`\`\\w+ ${mark}\\n(.*?)^\`\`\`$`, 'gms');
+/** Returns the code blocks whose opening fence has `tag` after the language name. By default, it searches all pages. */
+export function findCodeBlocks(tag: string, page = PAGES.join('\n')): readonly string[] {
+  const pattern = new RegExp(`^\`\`\`\\w+ ${tag}\\n(.*?)^\`\`\`$`, 'gms');
   return Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
 }
 
@@ -60,8 +60,8 @@ export function compileExample(code: string): (globals: Readonly<Record<string, 
 export function makeProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
   const modules = join(folder, 'node_modules');
-  const shims = ['index', 'client', 'simulate'].flatMap((name) => [`src/${name}.cjs`, `src/${name}.d.cts`]);
-  for (const path of ['package.json', 'dist/src', 'dist/threads', ...shims])
+  const commonJsShims = ['index', 'client', 'simulate'].flatMap((name) => [`src/${name}.cjs`, `src/${name}.d.cts`]);
+  for (const path of ['package.json', 'dist/src', 'dist/threads', ...commonJsShims])
     cpSync(join(ROOT, path), join(modules, 'oxide-kv', path), { recursive: true });
   const { dependencies }: { readonly dependencies: object } = JSON.parse(
     readFileSync(join(ROOT, 'package.json'), 'utf8'),

@@ -1,7 +1,7 @@
 /**
- * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` lists the reasons, and
- * when run as root, it fails on any skip unless the kernel denied an operation.
- * A program that is required here also belongs in the table of `.ci/run`.
+ * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` prints the reasons.
+ * As root, it treats a skipped test as a failure, except when the probe of `requireKernel()` failed.
+ * When a test requires a new program, add that program to `.ci/run` too.
  *
  * @example
  * test('responds to curl', requirePrograms('curl'), async () => { … });
@@ -17,7 +17,7 @@ declare module 'vitest' {
   }
 }
 
-/** Skips if there is a reason. */
+/** Skips the test and records `reason`, unless `reason` is undefined. */
 export function skipBecause(reason: string | undefined): TestOptions {
   return reason === undefined ? {} : { skip: true, meta: { skipReason: reason } };
 }

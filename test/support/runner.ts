@@ -1,15 +1,17 @@
 /**
- * Divides the tests of ordinary files between `npm test` and `npm run test:long`, according to the options from long.ts. Vitest's
- * own tags would report the tests of the other run as skipped, but in this project a skipped test means that the machine lacks a
- * requirement.
+ * Splits the tests of a file between `npm test` and `npm run test:long`, according to the options from long.ts. Files named
+ * `*.long.test.ts` are not split.
+ *
+ * Vitest's tags are not used, because they would report the excluded tests as skipped. In this project, a skipped test means that
+ * the machine lacks a requirement.
  */
 import { type RunnerTask, type RunnerTestFile, TestRunner } from 'vitest';
 
 /** Returns only the long tests or only the quick ones. Suites that become empty are dropped, so that their hooks do not run. */
 function selectTasks(tasks: readonly RunnerTask[], wantsLong: boolean): RunnerTask[] {
   return tasks.filter((task) => {
-    const { longTitles } = task.meta;
-    if (longTitles !== undefined && new RegExp(longTitles).test(task.name)) return wantsLong;
+    const { longTitlePattern } = task.meta;
+    if (longTitlePattern !== undefined && new RegExp(longTitlePattern).test(task.name)) return wantsLong;
     if (task.type === 'test') return !wantsLong;
     // A suite that never had a test stays, so that Vitest reports it.
     if (task.tasks.length === 0) return true;
@@ -18,7 +20,7 @@ function selectTasks(tasks: readonly RunnerTask[], wantsLong: boolean): RunnerTa
   });
 }
 
-export default class DividingRunner extends TestRunner {
+export default class LongTestFilterRunner extends TestRunner {
   /** Vitest sets this to the function that reports the collected tests. */
   declare onCollected: (files: RunnerTestFile[]) => Promise<void>;
 

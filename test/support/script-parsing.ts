@@ -8,7 +8,7 @@ import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { parseNodeId } from '../../src/sim/engine/selectors.ts';
 
-/** A block of a script. It has the original text with its comments, and the commands alone. */
+/** A block of a script. `input` is its original text, including comments, and `commands` holds only its command lines. */
 interface Block {
   readonly input: string;
   readonly commands: readonly string[];
@@ -32,7 +32,7 @@ function formatBlock({ input, commands }: Block, outputs: readonly string[]): st
   return `${input}\n---\n${output === '' ? 'ok' : output}`;
 }
 
-/** Runs every block of a script and puts the output beneath its commands; a block of comments only stays as it is. */
+/** Runs every block of a script, and puts the output below its commands. A block that has only comments is left unchanged. */
 export function runScript(script: string, run: (command: string) => string): string {
   const formattedBlocks = parseBlocks(script).map((block) => formatBlock(block, block.commands.map(run)));
   return `${formattedBlocks.join('\n\n')}\n`;
@@ -71,7 +71,7 @@ export function parseFault(args: readonly string[]): Fault {
   const [name = 'EIO'] = args.filter((arg) => !arg.includes('='));
   if (name === 'powerCut') return { kind: 'powerCut' };
   if (name === 'dropPages') return { kind: 'dropPages', errno: 'EIO' };
-  assert(name === 'EIO' || name === 'ENOSPC' || name === 'EMFILE', `Not a fault of a disk: ${name}`);
+  assert(name === 'EIO' || name === 'ENOSPC' || name === 'EMFILE', `Unknown disk fault: ${name}`);
   return { kind: 'error', errno: name };
 }
 
@@ -82,7 +82,7 @@ export function isCallKind(kind: string): kind is CallKind {
 
 /** Parses the mode that decides what a power cut keeps. */
 export function parseCrashMode(mode: string): CrashMode {
-  assert(mode === 'worst' || mode === 'best' || mode === 'any', `Not a way to lose power: ${mode}`);
+  assert(mode === 'worst' || mode === 'best' || mode === 'any', `Unknown power cut mode: ${mode}`);
   return mode;
 }
 
@@ -92,7 +92,7 @@ export function getOption(args: readonly string[], name: string): string | undef
 }
 
 export function parseId(arg: string | undefined): NodeId {
-  return defined(parseNodeId(arg ?? ''), `node called "${arg}"`);
+  return defined(parseNodeId(arg ?? ''), `node id "${arg}"`);
 }
 
 /** Parses a membership change such as `add=4`. */
@@ -108,12 +108,12 @@ export function parseMemberChange(arg: string): MemberChange {
     case 'remove':
       return { kind: 'remove', node: parseId(node) };
     default:
-      throw new Error(`Not a change of members: ${arg}`);
+      throw new Error(`Unknown membership change: ${arg}`);
   }
 }
 
 export function parseMilliseconds(arg: string | undefined): number {
-  return defined(parseDuration(arg ?? ''), `time called "${arg}"`);
+  return defined(parseDuration(arg ?? ''), `duration "${arg}"`);
 }
 
 /** Parses fields of the core's configuration, such as `electionMs=300` or `leaseReads=on`. */

@@ -4,7 +4,7 @@
  *
  *   cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
  *   crash 2 · restart 2
- *   elect 1                    makes it the leader, without printing the election
+ *   elect 1                    makes n1 the leader, without printing the election
  *   partition 1 2 | 3          cuts every link between the groups
  *   cut SEL · lose SEL         drops matching messages when they are sent;  heal  ends this and every partition
  *   hold SEL · release         holds back matching messages, now and later · releases them
@@ -37,7 +37,7 @@ export const RUN_MS_MAX = 20_000;
 export type Words = readonly string[];
 export type Commands = Readonly<Record<string, (args: Words) => void>>;
 
-/** What every cluster of a script can do. */
+/** The operations that the common commands need from a simulated network. `M` is its message type. */
 interface Network<M> {
   readonly nowMs: number;
   readonly leader: { readonly id: NodeId } | undefined;
@@ -180,5 +180,5 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
 }
 
 function requireSelector(args: Words): Selector {
-  return defined(parseSelector(args.join(' ')), `messages called "${args.join(' ')}"`);
+  return defined(parseSelector(args.join(' ')), `message selector "${args.join(' ')}"`);
 }

@@ -5,7 +5,7 @@ import type { IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import { SNAPSHOT_SLICE_BYTES, type SnapshotFields, encodeSnapshot } from '../../src/storage/snapshot-file.ts';
 
-/** Encodes a snapshot file without versions. */
+/** Encodes a snapshot file that has no key-value data. */
 export function buildSnapshotBytes(meta: SnapshotFields, state: readonly string[]): Uint8Array {
   return Buffer.concat([...encodeSnapshot(meta, state)]);
 }

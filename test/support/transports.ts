@@ -1,6 +1,6 @@
 /**
- * Lists the transports from a client to a store, which must all behave alike. src/client/README.md lists the differences with a
- * real etcd.
+ * Lists the transports over which a client can reach a store. All must behave alike, except for the differences from a real etcd
+ * that src/client/README.md lists.
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,9 +23,9 @@ export function listTransports(getCluster: () => Cluster): readonly NamedTranspo
   if (!hasEtcd) test('over a real etcd', needsEtcd);
   const getFirstAddress = (): string => getCluster().node(1).client;
   return [
-    ['a port', async () => getCluster().client()],
+    ['a MessagePort', async () => getCluster().client()],
     ['TCP', () => connect([getFirstAddress()])],
-    ['the API of etcd', () => connect(`etcd://${getFirstAddress()}`)],
+    ['the etcd API', () => connect(`etcd://${getFirstAddress()}`)],
     ...(hasEtcd ? [createEtcdTransport()] : []),
   ];
 }

@@ -10,18 +10,21 @@ import type { Random } from '../../src/lib/random.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 
 /** A revision that is higher than every real one, so that a read at it sees the newest data. */
-export const NOW: number = Number.MAX_SAFE_INTEGER;
+export const LATEST_REVISION: number = Number.MAX_SAFE_INTEGER;
 
-/** An engine under test. */
-export interface EngineSubject {
+/** An engine, with hooks into the store that owns it. */
+export interface EngineUnderTest {
   readonly engine: VersionEngine;
-  /** Does background work that must not affect any result, such as a flush, a slice of a checkpoint, or the end of a job. */
+  /**
+   * Does background work that must not affect any result, such as a flush, one step of a checkpoint, or finishing a compaction
+   * job.
+   */
   readonly doBackgroundWork: () => void;
   readonly close: () => void;
 }
 
 /** `random` chooses sizes and other settings that may vary. */
-export type EngineFactory = (random: Random) => EngineSubject;
+export type EngineFactory = (random: Random) => EngineUnderTest;
 
 /** Keeps every version that was ever put, in the order of their revisions. */
 export class FullHistoryEngine implements VersionEngine {
@@ -50,11 +53,11 @@ export class FullHistoryEngine implements VersionEngine {
       .values();
   }
   *collectHistory(compactedRevision: number): Generator<undefined, History> {
-    const liveAtHorizon = new Set(this.scan(ALL_KEYS, compactedRevision));
+    const liveAtCompactedRevision = new Set(this.scan(ALL_KEYS, compactedRevision));
     const versions = this.versions.filter(
-      (version) => version.revision > compactedRevision || liveAtHorizon.has(version),
+      (version) => version.revision > compactedRevision || liveAtCompactedRevision.has(version),
     );
-    const keyCount = Array.from(this.scan(ALL_KEYS, NOW)).length;
+    const keyCount = Array.from(this.scan(ALL_KEYS, LATEST_REVISION)).length;
     yield undefined;
     return { keyCount, versions: () => versions.values(), close: () => undefined };
   }
@@ -76,7 +79,7 @@ function compareKeys(a: Version, b: Version): number {
   return a.key < b.key ? -1 : 1;
 }
 
-/** Formats a version as one line, which is equal for equal versions. */
+/** Formats a version as one line, so that versions can be compared as strings. */
 export function describeVersion(version: Version | undefined): string {
   if (version === undefined) return 'nothing';
   const { key, revision, sub, created, value, lease } = version;
@@ -91,8 +94,8 @@ export function collectResults(engine: VersionEngine, compactedRevision = 0): re
       engine.scan(ALL_KEYS, compactedRevision),
       (version) => `at ${compactedRevision}: ${describeVersion(version)}`,
     ),
-    ...Array.from(engine.changes(ALL_KEYS, compactedRevision, NOW), describeVersion),
-    ...Array.from(engine.scan(ALL_KEYS, NOW), (version) => `now: ${describeVersion(version)}`),
+    ...Array.from(engine.changes(ALL_KEYS, compactedRevision, LATEST_REVISION), describeVersion),
+    ...Array.from(engine.scan(ALL_KEYS, LATEST_REVISION), (version) => `now: ${describeVersion(version)}`),
     ...readHistory(engine, compactedRevision),
   ];
 }
@@ -110,9 +113,9 @@ export function readHistory(engine: VersionEngine, compactedRevision: number): r
   }
 }
 
-/** Calls {@link VersionEngine.doBackgroundWork} until nothing is left to do, and returns the number of slices. */
-export function finishWork(engine: VersionEngine): number {
-  for (let slices = 1; slices < 1_000_000; slices++) if (!engine.doBackgroundWork()) return slices;
+/** Calls {@link VersionEngine.doBackgroundWork} until nothing is left to do, and returns the number of calls. */
+export function finishBackgroundWork(engine: VersionEngine): number {
+  for (let callCount = 1; callCount < 1_000_000; callCount++) if (!engine.doBackgroundWork()) return callCount;
   return expect.fail('doBackgroundWork() never finishes');
 }
 
@@ -166,13 +169,13 @@ interface IteratorPair {
 }
 
 export class RandomScenario {
-  readonly #a: EngineSubject;
-  readonly #b: EngineSubject;
+  readonly #a: EngineUnderTest;
+  readonly #b: EngineUnderTest;
   readonly #random: Random;
   readonly #keys: readonly string[];
   readonly #writer: VersionWriter;
   readonly #tombstoneChance: number;
-  readonly #batchMax: number;
+  readonly #keysPerRevisionMax: number;
   readonly #revisionStepMax: number;
   readonly #valueBytesMax: number;
   /** The weight of each action, indexed by its case in `#runRandomAction`. */
@@ -180,7 +183,7 @@ export class RandomScenario {
   #openIterators: IteratorPair[] = [];
   #compactedRevision: number;
 
-  constructor(a: EngineSubject, b: EngineSubject, random: Random) {
+  constructor(a: EngineUnderTest, b: EngineUnderTest, random: Random) {
     this.#a = a;
     this.#b = b;
     this.#random = random;
@@ -191,7 +194,7 @@ export class RandomScenario {
       Array.from({ length: random.int(1, keyBytesMax) }, () => pick(random, alphabet)).join(''),
     );
     this.#tombstoneChance = pick(random, [0, 0.1, 0.5, 0.9]);
-    this.#batchMax = pick(random, [1, 3, 20]);
+    this.#keysPerRevisionMax = pick(random, [1, 3, 20]);
     this.#revisionStepMax = pick(random, [1, 1, 5]);
     this.#valueBytesMax = pick(random, [0, 10, 10, 500]);
     this.#actionWeights = Array.from({ length: 8 }, () => pick(random, [0, 1, 1, 4]));
@@ -208,8 +211,8 @@ export class RandomScenario {
       else resultCount += this.#runRandomAction();
     }
     for (const pair of this.#openIterators) resultCount += this.#compareNext(pair, Infinity);
-    finishWork(this.#a.engine);
-    finishWork(this.#b.engine);
+    finishBackgroundWork(this.#a.engine);
+    finishBackgroundWork(this.#b.engine);
     const finalResults = collectResults(this.#a.engine, this.#compactedRevision);
     expect(finalResults).toEqual(collectResults(this.#b.engine, this.#compactedRevision));
     for (const key of this.#keys) this.#compareGet(key);
@@ -218,7 +221,7 @@ export class RandomScenario {
 
   #write(): void {
     this.#writer.nextRevision(this.#random.int(1, this.#revisionStepMax));
-    const keys = new Set(Array.from({ length: this.#random.int(1, this.#batchMax) }, () => this.#pickKey()));
+    const keys = new Set(Array.from({ length: this.#random.int(1, this.#keysPerRevisionMax) }, () => this.#pickKey()));
     for (const key of keys) {
       if (this.#random.chance(this.#tombstoneChance)) this.#writer.delete(key);
       else {
@@ -268,7 +271,7 @@ export class RandomScenario {
   }
 
   #compareGet(key: string): number {
-    const revision = this.#random.chance(0.2) ? NOW : this.#pickRevision();
+    const revision = this.#random.chance(0.2) ? LATEST_REVISION : this.#pickRevision();
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
       // An engine may or may not have dropped a compacted tombstone, so such a tombstone counts as no version.
@@ -344,7 +347,7 @@ export class RandomScenario {
   #pickRevision(): number {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
-    // The revision stays close to the present, because most older ones precede the first write of the scenario.
+    // The revision stays close to the current one, because most older revisions precede the first write of the scenario.
     return Math.max(this.#compactedRevision, now - this.#random.int(0, 200));
   }
 

@@ -3,8 +3,8 @@
 const TRIES_MAX = 10;
 
 /**
- * Measures the processor time of the function that `prepare` returns, in milliseconds. It takes the minimum of several tries, and
- * stops at the first one below `limitMs`. A slower try may have collected the garbage of earlier tests.
+ * Measures the processor time of the function that `prepare` returns, in milliseconds. Returns the minimum of several tries,
+ * because a try may be slowed by collecting the garbage of earlier tests. Stops early when a try takes less than `limitMs`.
  */
 export function measureMinCpuMs(limitMs: number, prepare: () => () => void): number {
   let minMs = Infinity;

@@ -8,7 +8,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
@@ -42,7 +42,7 @@ test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
 
 test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
   'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  makeLongWhere(/figure-8|committed-without-a-majority/),
+  markLongIfTitleMatches(/figure-8|committed-without-a-majority/),
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),

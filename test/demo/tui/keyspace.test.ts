@@ -5,7 +5,7 @@ import type { InteractiveCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { awaitConvergence, startCluster, until } from '../../cluster/support.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
@@ -141,7 +141,7 @@ describe('the keyspace of a simulated cluster', () => {
 describe('the keyspace of a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'scrolls, filters and pins a row among thousands of keys (%s)',
-    makeLongWhere(/lsm/),
+    markLongIfTitleMatches(/lsm/),
     async (engine) => {
       const cluster = await startCluster({ engine, electionMs: 2000 });
       const client = cluster.client();

@@ -3,11 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
-  type Conversation,
+  type TestConnection,
   REQUEST,
   findGoAwayCode,
   buildFrame,
-  openConversation,
+  openTestConnection,
   buildHeaders,
   buildSettings,
   uint32,
@@ -26,7 +26,7 @@ const BATCH_SIZE = 50;
  * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and the GOAWAY code.
  */
 function flood(
-  conversation: Conversation,
+  conversation: TestConnection,
   countMax: number,
   createFrame: (i: number) => Buffer,
 ): readonly [count: number, code: number | undefined] {
@@ -54,7 +54,7 @@ describe('a flood of frames', () => {
     ],
   ])('closes the connection: %s', (_name, budget, createFrame) => {
     const startMs = performance.now();
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     conversation.send(buildHeaders(1));
     const [sentCount, code] = flood(conversation, 50 * budget, createFrame);
     expect(code).toBe(enhanceYourCalm);
@@ -65,7 +65,7 @@ describe('a flood of frames', () => {
   });
 
   test('does not close the connection if it only cancels calls that already have a response, such as watches', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.send(...ids.map((id) => buildHeaders(id)));
     for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
@@ -75,7 +75,7 @@ describe('a flood of frames', () => {
   });
 
   test('does not close the connection if responses are sent meanwhile, since each response raises the allowed number of frames', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
       return Buffer.concat([buildHeaders(1 + 2 * i, endStream), ping, ping, windowUpdate]);
@@ -92,18 +92,18 @@ describe('a request that provokes the server into resetting its stream', () => {
     ['a PRIORITY frame that is too short', buildFrame(FrameType.priority, 0, 1, Buffer.alloc(4))],
   ])('cannot bypass the rate limit on stream resets (CVE-2025-8671): %s', (_name, invalidFrame) => {
     // The server closes the connection instead of resetting the stream.
-    expect(findGoAwayCode(openConversation().send(buildHeaders(1, endStream), invalidFrame))).toBeDefined();
+    expect(findGoAwayCode(openTestConnection().send(buildHeaders(1, endStream), invalidFrame))).toBeDefined();
   });
 
   test('counts towards the rate limit on stream resets if it is malformed', () => {
-    const [, code] = flood(openConversation(), 50_000, (i) => buildHeaders(1 + 2 * i, endStream, []));
+    const [, code] = flood(openTestConnection(), 50_000, (i) => buildHeaders(1 + 2 * i, endStream, []));
     expect(code).toBe(enhanceYourCalm);
   });
 });
 
 describe('header fields', () => {
   test('cannot be extended forever with CONTINUATION frames (CVE-2024-27316)', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     conversation.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
     const [count, code] = flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1, field));
@@ -112,13 +112,13 @@ describe('header fields', () => {
   });
 
   test('cannot be extended forever with empty CONTINUATION frames', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     conversation.send(buildFrame(FrameType.headers, 0, 1));
     expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
   });
 
   test('cannot be amplified by short references to a large field', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const largeField = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([largeField, Buffer.alloc(10_000, 0x80 | 62)]);
@@ -128,19 +128,19 @@ describe('header fields', () => {
 
 describe('a client that reads nothing', () => {
   test('makes the server buffer only the responses, which `unsentBytes` reports, until the client resets the stream', () => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     conversation.send(buildSettings([Setting.initialWindowSize, 0]), buildHeaders(1, endStream));
     const stream = conversation.streams.get(1);
     stream?.write(Buffer.alloc(1_000_000));
     stream?.write(Buffer.alloc(500_000));
     expect(conversation.read()).toEqual([]);
-    expect([stream?.unsentBytes, conversation.connection.unsentBytes]).toEqual([1_500_000, 1_500_000]);
+    expect([stream?.unsentBytes, conversation.server.unsentBytes]).toEqual([1_500_000, 1_500_000]);
     conversation.send(buildFrame(FrameType.resetStream, 0, 1, uint32(cancelled)));
-    expect(conversation.connection.unsentBytes).toBe(0);
+    expect(conversation.server.unsentBytes).toBe(0);
   });
 
   test('causes at most one chunk of a response to be buffered in the socket', () => {
-    const conversation = openConversation({}, false);
+    const conversation = openTestConnection({}, false);
     conversation.drain();
     conversation.send(
       buildSettings([Setting.initialWindowSize, 2 ** 31 - 1]),
@@ -148,12 +148,12 @@ describe('a client that reads nothing', () => {
       buildHeaders(1, endStream),
     );
     conversation.streams.get(1)?.write(Buffer.alloc(50_000_000));
-    conversation.connection.flush();
+    conversation.server.flush();
     expect(conversation.socket.writableLength).toBeLessThan(300_000);
   });
 
   test('cannot make small responses pile up', () => {
-    const conversation = openConversation({}, false);
+    const conversation = openTestConnection({}, false);
     conversation.send(buildSettings([Setting.initialWindowSize, 1_000_000]));
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
@@ -169,7 +169,7 @@ describe('a client that reads nothing', () => {
 });
 
 test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   // The limit is 10,000 open streams.
   conversation.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
   expect(conversation.send(buildHeaders(20_001))).toMatchObject([
@@ -181,7 +181,7 @@ test('streams above the limit get REFUSED_STREAM, so that a client may retry', (
 });
 
 test('a stream that exceeds its flow-control window closes the connection', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(buildHeaders(1), buildHeaders(3));
   conversation.streams.get(1)?.pause();
   // The client sends one byte more than the window of 4 MiB.

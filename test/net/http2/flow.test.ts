@@ -6,7 +6,7 @@ import { Flag, FrameType, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { REQUEST, buildFrame, openConversation, buildHeaders } from '../../support/http2-frames.ts';
+import { REQUEST, buildFrame, openTestConnection, buildHeaders } from '../../support/http2-frames.ts';
 
 /** This is more than the initial flow-control window of a stream. */
 const RESPONSE_BYTES = 5_000_000;
@@ -106,7 +106,7 @@ test('all data arrives, even while other streams are paused or cancelled', async
 });
 
 test('discarded data and padding do not exhaust the connection’s window', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   const paddedFrame = buildFrame(FrameType.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
   conversation.send(buildHeaders(1));
   let [sentBytes, creditBytes] = [0, 0];

@@ -4,12 +4,12 @@ import { defined } from '../../../src/lib/assert.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
-  Conversation,
+  TestConnection,
   PREFACE,
   REQUEST,
   findGoAwayCode,
   buildFrame,
-  openConversation,
+  openTestConnection,
   buildHeaders,
   buildSettings,
   uint32,
@@ -92,7 +92,7 @@ describe('the server keeps the connection open after', () => {
       ['1 open', '1 data 3', '1 head a', '1 end'],
     ],
   ])('%s', (_name, parts, events) => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     expect(findGoAwayCode(conversation.send(...parts))).toBeUndefined();
     expect(conversation.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
   });
@@ -194,7 +194,7 @@ describe('the server closes the connection after', () => {
     ],
     ['RFC 7541 §6.1 index 0', [buildFrame(FrameType.headers, endHeaders, 1, Buffer.of(0x80))], compression],
   ])('%s', (_name, parts, code) => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     expect(findGoAwayCode(conversation.send(...parts))).toBe(code);
     // Later frames are ignored.
     const eventsBefore = [...conversation.events];
@@ -220,7 +220,7 @@ describe('the server keeps the connection open, but rejects a request', () => {
     ['§8.2.2 with a connection-specific field', [...REQUEST, { name: 'connection', value: 'close' }]],
     ['§8.2.2 with a TE field other than "trailers"', [...REQUEST, { name: 'te', value: 'gzip' }]],
   ])('%s', (_name, fields) => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     const frames = conversation.send(buildHeaders(1, endStream, fields), buildHeaders(3, endStream));
     expect(frames).toMatchObject([{ type: FrameType.resetStream, stream: 1, payload: uint32(protocol) }]);
     expect(conversation.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
@@ -230,14 +230,14 @@ describe('the server keeps the connection open, but rejects a request', () => {
 test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     expect(conversation.send(encodeRequestWithFields({ name: ':authority', value }))).toEqual([]);
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   },
 );
 
 test('§5.1 frames that a client sends on a stream after the response has ended are ignored', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(buildHeaders(1));
   conversation.streams.get(1)?.end();
   expect(conversation.read().map(({ type }) => type)).toEqual([FrameType.data, FrameType.resetStream]);
@@ -247,23 +247,23 @@ test('§5.1 frames that a client sends on a stream after the response has ended 
 
 describe('§3.4 the connection preface', () => {
   test('may arrive byte by byte', () => {
-    const conversation = new Conversation();
+    const conversation = new TestConnection();
     for (const byte of Buffer.concat([PREFACE, buildSettings(), buildHeaders(1, endStream)]))
       conversation.send(Buffer.of(byte));
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
   test('is rejected as soon as its first bytes are wrong', () => {
-    expect(findGoAwayCode(new Conversation().send(toBuffer('GET / HTTP/1.1')))).toBe(protocol);
+    expect(findGoAwayCode(new TestConnection().send(toBuffer('GET / HTTP/1.1')))).toBe(protocol);
   });
 
   test('must be followed by SETTINGS', () => {
-    expect(findGoAwayCode(new Conversation().send(PREFACE, buildHeaders(1)))).toBe(protocol);
+    expect(findGoAwayCode(new TestConnection().send(PREFACE, buildHeaders(1)))).toBe(protocol);
   });
 });
 
 test('§6.5.3 settings and pings are acknowledged in order', () => {
-  const frames = openConversation().send(
+  const frames = openTestConnection().send(
     buildFrame(FrameType.ping, 0, 0, toBuffer('12345678')),
     buildSettings([Setting.maxConcurrentStreams, 1]),
     buildFrame(FrameType.ping, ack, 0, Buffer.alloc(8)),
@@ -276,7 +276,7 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
 });
 
 test('§6.9 data is sent only when the flow-control window is positive, even if SETTINGS have made it negative', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
   const stream = conversation.streams.get(1);
   stream?.write(toBuffer('abcdefghijkl'));
@@ -298,7 +298,7 @@ test('§6.9 data is sent only when the flow-control window is positive, even if 
 test.each(['write', 'end', 'reset'] as const)(
   'onDrained is called once the buffered data has been sent, and may then call %s()',
   (method) => {
-    const conversation = openConversation();
+    const conversation = openTestConnection();
     conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
     const stream = defined(conversation.streams.get(1), 'stream');
     let drainedCount = 0;
@@ -320,7 +320,7 @@ test.each(['write', 'end', 'reset'] as const)(
 );
 
 test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the next header block', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(
     buildSettings([Setting.headerTableSize, 100]),
     buildHeaders(1, endStream),
@@ -332,7 +332,7 @@ test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the ne
 });
 
 test('§6.10 long header fields are split into HEADERS and CONTINUATION frames', () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(buildHeaders(1, endStream));
   const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
   conversation.streams.get(1)?.end(fields);
@@ -346,7 +346,7 @@ test('§6.10 long header fields are split into HEADERS and CONTINUATION frames',
 });
 
 test('a large response is sent in pieces, interleaved with other responses', async () => {
-  const conversation = openConversation();
+  const conversation = openTestConnection();
   conversation.send(
     buildSettings([Setting.initialWindowSize, 2 ** 30]),
     windowUpdate(0, 2 ** 30),

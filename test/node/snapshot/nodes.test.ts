@@ -38,7 +38,7 @@ describe('a follower that is far behind', () => {
     expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
     expect(observer.transferOutcomes).toEqual(['installed']);
     expect(getNode3ReplicationMode(leader)).toBe('replicate');
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
 
@@ -54,7 +54,7 @@ describe('a follower that is far behind', () => {
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
       network.run(network.nowMs + 3000);
-      expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
+      expect(network.host(3).runningNode.stateHash === network.host(1).runningNode.stateHash).toBe(true);
     },
   );
 
@@ -80,7 +80,7 @@ describe('a follower that is far behind', () => {
     for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, invalidSnapshot);
     expect(network.runUntil(() => observer.transferOutcomes.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
-    expect(network.host(3).running.status().storage).toBe('ok');
+    expect(network.host(3).runningNode.status().storage).toBe('ok');
     const rejectionText = 'n3 snapshot: rejects the snapshot from n';
     expect(observer.findEvents(rejectionText)[0]).toContain(
       ': Cannot read snapshot 1000: its configuration is invalid',
@@ -101,7 +101,7 @@ describe('a follower that is far behind', () => {
     const abortCount = observer.findEvents('gives up sending n3').length;
     expect(abortCount).toBeGreaterThanOrEqual(1);
     expect(abortCount).toBeLessThanOrEqual(3);
-    expect(leader.running.status().raft.role).toBe('leader');
+    expect(leader.runningNode.status().raft.role).toBe('leader');
     network.start(3);
     expect(network.runUntil(() => isInstalled(network), 5000)).toBe(true);
     network.run(network.nowMs + 1000);
@@ -184,7 +184,7 @@ describe('a leader', () => {
     file.write(encodeUtf8('y'), 2_000_000);
     file.close();
     network.heal();
-    expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
+    expect(network.runUntil(() => leader.runningNode.status().storage === 'failed', 20_000)).toBe(true);
     expect(observer.sentSnapshotBytes.get(3)).toBeUndefined();
     expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
@@ -206,19 +206,19 @@ describe('a leader', () => {
     const leader = network.runUntilElected();
     network.link(leader.id, 3, { jitterMs: 50 });
     network.link(3, leader.id, { jitterMs: 50 });
-    for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
+    for (let i = 0; i < 500 && leader.runningNode.status().raft.role === 'leader'; i++) {
       network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
       network.run(network.nowMs + 4);
     }
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
     // Once the follower has caught up, the log is compacted again.
     network.link(leader.id, 3, { jitterMs: 1 });
     network.link(3, leader.id, { jitterMs: 1 });
     for (let i = 0; i < 250; i++) network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
-    const { first, last } = leader.running.status().raft;
+    const { first, last } = leader.runningNode.status().raft;
     // The log has at most one snapshot interval of 100 entries, the 5 trailing entries, and a few more.
     expect(last.index - first).toBeLessThan(115);
   });
@@ -249,6 +249,6 @@ describe('a leader', () => {
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
   });
 });

@@ -2,7 +2,7 @@
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
@@ -10,7 +10,7 @@ import { GrpcClient } from './grpc-client.ts';
 
 const getPorts = useCluster();
 
-describe.each(ROLES)('a %s', makeLongWhere(/follower/), (role) => {
+describe.each(ROLES)('a %s', markLongIfTitleMatches(/follower/), (role) => {
   testScripts(new URL('scripts/calls', import.meta.url), async (source) => {
     const client = new GrpcClient(at(await getPorts(role), 0));
     const script = new CallScript(client);

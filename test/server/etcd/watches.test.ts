@@ -460,7 +460,7 @@ describe('a watch', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     const leader = network.runUntilElected().id;
     const follower = (leader % 3) + 1;
-    const client = new Client(network.host(follower).running);
+    const client = new Client(network.host(follower).runningNode);
     client.createWatch(ALL_KEYS);
     network.isolate(follower);
     expect(network.runUntil(() => client.isEnded, 3000)).toBe(true);

@@ -2,7 +2,7 @@
  * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried command gets the
  * same response as the first attempt.
  */
-import { createGetReply, createGetRequest, createUnmetReply, createPutReply } from '../../support/requests.ts';
+import { createGetReply, createGetRequest, createCasMismatchReply, createPutReply } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -20,7 +20,7 @@ function createSetRequest(session?: readonly [id: number, seq: number, ackedBelo
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
 function createFailedCas(text: string): Reply {
-  return createUnmetReply(5, encodeUtf8(text));
+  return createCasMismatchReply(5, encodeUtf8(text));
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */

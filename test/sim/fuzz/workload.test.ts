@@ -7,7 +7,7 @@ import {
   createDeleteReply,
   createGetReply,
   createKeyValue,
-  createUnmetReply,
+  createCasMismatchReply,
   createPutReply,
 } from '../../support/requests.ts';
 import { describe, expect, test } from 'vitest';
@@ -73,7 +73,8 @@ class FakeStore {
     if (operation.kind !== 'put') throw new Error(`Unexpected operation: ${operation.kind}`);
     const { key, value, onlyIf } = operation;
     const actual = this.values.get(key);
-    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value) return createUnmetReply(index, actual);
+    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value)
+      return createCasMismatchReply(index, actual);
     this.values.set(key, fromLatin1(value));
     return createPutReply(index);
   }
@@ -376,7 +377,7 @@ describe('a faulty store is detected', () => {
         if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.respond(request);
         harness.store.index += 1;
         const { value } = operation.onlyIf;
-        return createUnmetReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
+        return createCasMismatchReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
       }),
     );
   });

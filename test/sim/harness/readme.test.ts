@@ -7,7 +7,7 @@ import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { LONG } from '../../support/long.ts';
-import { findBlocks, compileExample } from '../../support/readme.ts';
+import { findCodeBlocks, compileExample } from '../../support/readme.ts';
 
 const README = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
 const BUG_EXAMPLES = ['visits', 'leader', 'invoices', 'payments'];
@@ -16,7 +16,7 @@ const requireModule = createRequire(import.meta.url);
 
 /** Runs the test in the README's code blocks that carry these markers. */
 async function runExample(markers: readonly string[], seeds: number): Promise<void> {
-  const code = ['common', ...markers].map((marker) => findBlocks(marker, README)[0]).join('\n');
+  const code = ['common', ...markers].map((marker) => findCodeBlocks(marker, README)[0]).join('\n');
   const tests: (() => unknown)[] = [];
   await compileExample(code)({
     // The wrapper looks up `sleep` at each call, as an import would, and so gets the simulated version.
@@ -40,7 +40,7 @@ function formatReport(error: unknown): string {
 
 test.each(BUG_EXAMPLES)('%s: the bug is found, and reported as the README shows', async (marker) => {
   const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
-  expect(`${formatReport(error)}\n`).toBe(findBlocks(marker, README)[1]);
+  expect(`${formatReport(error)}\n`).toBe(findCodeBlocks(marker, README)[1]);
 });
 
 test.each(BUG_EXAMPLES)('%s: the fix passes', LONG, async (marker) => {

@@ -4,10 +4,10 @@ import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { findBlocks, compileExample } from '../../support/readme.ts';
+import { findCodeBlocks, compileExample } from '../../support/readme.ts';
 
 const [runLeaderRecipe, runConfigRecipe, runCronRecipe] = ['lead', 'config', 'cron'].map((marker) => {
-  const program = compileExample(findBlocks(marker).join(''));
+  const program = compileExample(findCodeBlocks(marker).join(''));
   return (globals: object): unknown => program({ connect, sleep, console, ...globals });
 });
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
-import { ROOT, findBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
+import { ROOT, findCodeBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 
 const SOURCE = 'test/sim/script/etcd-clients.go';
@@ -46,7 +46,7 @@ afterAll(async () => {
 });
 
 test('the shell sessions in the guide print the documented output', requirePrograms('etcdctl', 'curl'), async () => {
-  const steps = findBlocks('etcd').join('').split(/^\$ /m).slice(1);
+  const steps = findCodeBlocks('etcd').join('').split(/^\$ /m).slice(1);
   expect(steps.length).toBeGreaterThan(15);
   for (const step of steps) {
     const [command = '', ...lines] = step.split('\n');
@@ -62,8 +62,8 @@ test('the shell sessions in the guide print the documented output', requireProgr
 const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
 
 test('the Go excerpts in the guide match the test programs', () => {
-  expect(findBlocks('excerpt')).not.toEqual([]);
-  for (const excerpt of findBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
+  expect(findCodeBlocks('excerpt')).not.toEqual([]);
+  for (const excerpt of findCodeBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
 });
 
 /** Runs the faulty or correct version of a Go program on a key that no other run uses. Returns "pass" or "fail: …". */

@@ -6,7 +6,7 @@ import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 /** The gRPC status code `Unavailable`. */
 const UNAVAILABLE = 14;
@@ -278,7 +278,7 @@ describe('reset', () => {
     'wipe n1\nwipe n2',
     'wipe n1\nwipe n2\nwipe n3',
     'remove n1\nremove n2\ncrash n3',
-  ])('undoes %j', makeLongWhere(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe)/), async (script) => {
+  ])('undoes %j', markLongIfTitleMatches(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe)/), async (script) => {
     await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
     await put('a');
     const revision = await readRevision();

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
-import { findBlocks } from '../../support/readme.ts';
+import { findCodeBlocks } from '../../support/readme.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
 
@@ -106,7 +106,7 @@ test('POST /do reports which script line is invalid or has failed, and rejects c
 });
 
 test('the commands in the README can be executed', async () => {
-  const matches = findBlocks('tests')
+  const matches = findCodeBlocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);
   const readmeScripts = Array.from(matches, ([, script = '']) => script);

@@ -18,7 +18,7 @@ import {
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
-import { FullHistoryEngine, VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
+import { FullHistoryEngine, VersionWriter, collectResults, finishBackgroundWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   ManualCompactor,
@@ -63,7 +63,7 @@ const BASE_FILES: ReadonlyMap<string, string> = (() => {
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], round);
     saveCheckpoint(store, { index: round, term: 1 }, [`state ${round}`]);
-    if (round === 1) finishWork(store.engine);
+    if (round === 1) finishBackgroundWork(store.engine);
   }
   store.close();
   return captureFiles(fs);
@@ -93,7 +93,7 @@ const SENDER: LsmStore = (() => {
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], 10 + round);
     saveCheckpoint(store, { index: 7 + round, term: 2 }, [`sent ${round}`]);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
   }
   return store;
 })();
@@ -109,7 +109,7 @@ const SCENARIOS: readonly Scenario[] = [
     run: (store) => {
       writeRound([store.engine], 3);
       saveCheckpoint(store, { index: 3, term: 1 }, ['state 3']);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     },
   },
   {
@@ -121,7 +121,7 @@ const SCENARIOS: readonly Scenario[] = [
       source.close();
       expect(verifyIncoming(incoming)).toBe('valid');
       store.install(incoming);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     },
   },
 ];

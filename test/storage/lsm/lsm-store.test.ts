@@ -11,11 +11,11 @@ import { readContents, saveCheckpoint } from '../../support/checkpoints.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
   FullHistoryEngine,
-  NOW,
+  LATEST_REVISION,
   VersionWriter,
   collectResults,
   describeVersion,
-  finishWork,
+  finishBackgroundWork,
 } from '../../support/version-model.ts';
 import {
   DIRECTORY,
@@ -47,7 +47,7 @@ describe('LsmStore', () => {
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
-      for (const revision of [300, 600, 1000, NOW])
+      for (const revision of [300, 600, 1000, LATEST_REVISION])
         expect(describeVersion(store.engine.get(name, revision))).toBe(describeVersion(model.get(name, revision)));
     }
   });
@@ -191,12 +191,12 @@ function createCompactedStore(shouldSaveCompactedRevision: boolean) {
     writer.nextRevision();
     writer.delete(`key${String(key).padStart(5, '0')}`);
   }
-  const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
+  const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, LATEST_REVISION)].length;
   saveCheckpoint(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
   if (shouldSaveCompactedRevision) saveCheckpoint(store, { index: index + 2, term: 1 });
   const countBeforeWork = countVersions();
-  finishWork(store.engine);
+  finishBackgroundWork(store.engine);
   return { fs, store, writer, model, countBeforeWork, countVersions };
 }
 
@@ -209,8 +209,8 @@ describe('history', () => {
       writer.put(`zz${i}`, encodeUtf8('x'));
       saveCheckpoint(store, { index: 100 + i, term: 1 });
     }
-    finishWork(store.engine);
-    const liveVersions = [...model.scan(ALL_KEYS, NOW)];
+    finishBackgroundWork(store.engine);
+    const liveVersions = [...model.scan(ALL_KEYS, LATEST_REVISION)];
     expect(countVersions()).toBe(liveVersions.length);
     expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
@@ -236,7 +236,7 @@ describe('history', () => {
     store.engine.compact(490);
     saveCheckpoint(store, { index: 1, term: 1 });
     // The revisions 490 to 500 remain.
-    expect([...store.engine.changes(ALL_KEYS, 0, NOW)].length).toBe(11);
+    expect([...store.engine.changes(ALL_KEYS, 0, LATEST_REVISION)].length).toBe(11);
     expect(store.engine.get('hot', 490)?.revision).toBe(490);
   });
 });
@@ -273,7 +273,7 @@ describe('back-pressure', () => {
     const [fullMemtablePressure, ...level0Pressures] = pressures;
     expect([fullMemtablePressure, store.engine.pressurePercent]).toEqual([100, 100]);
     expect(level0Pressures, 'pressure with 1 to 5 tables in level 0').toEqual([0, 0, 0, 0, 25]);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
     expect(store.engine.pressurePercent).toBe(0);
   });
 
@@ -374,8 +374,8 @@ describe('compaction', () => {
       `Cannot compact table ${Number(damagedName.slice(0, 6))}: .*"${DIRECTORY}/${damagedName}" at offset 0`,
     );
     for (let i = 0; i < 2; i++) {
-      expect(() => finishWork(reopenedStore.engine)).toThrow(CorruptionError);
-      expect(() => finishWork(reopenedStore.engine)).toThrow(expectedMessage);
+      expect(() => finishBackgroundWork(reopenedStore.engine)).toThrow(CorruptionError);
+      expect(() => finishBackgroundWork(reopenedStore.engine)).toThrow(expectedMessage);
     }
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
   });
@@ -389,7 +389,7 @@ describe('compaction', () => {
     for (let i = 1; i < 10; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       saveCheckpoint(store, { index: index + i, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
     expect([describeVersion(first.value), ...Array.from(iterator, describeVersion)]).toEqual(expected);
@@ -405,7 +405,7 @@ describe('compaction', () => {
     for (let i = 1; i <= 20; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       saveCheckpoint(store, { index: index + i, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const tableCount = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
     const addedFiles = fs.list(DIRECTORY).filter((name) => !initialFiles.includes(name));
@@ -453,7 +453,7 @@ describe('compaction', () => {
       else store.close();
       compactor.runPendingJobs();
       if (kind === 'install') {
-        finishWork(store.engine);
+        finishBackgroundWork(store.engine);
         expect(readContents(store)).toEqual(readContents(sender));
         store.close();
       }
@@ -481,7 +481,7 @@ describe('compaction', () => {
     for (let index = 3; index < 8; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       saveCheckpoint(store, { index, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const contents = readContents(store);
     store.close();

@@ -1,14 +1,14 @@
 /** Adapts the LSM tree to the engine conformance tests. */
 import type { Random } from '../../../src/lib/random.ts';
 import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
-import type { EngineSubject } from '../../support/version-model.ts';
+import type { EngineUnderTest } from '../../support/version-model.ts';
 import { ManualCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
 
 /**
  * Creates an LSM engine whose background work is random. It flushes and compacts, sometimes pauses either midway, and sometimes
  * aborts a flush.
  */
-export function createEngineUnderTest(random: Random, useBackgroundCompactor: boolean): EngineSubject {
+export function createEngineUnderTest(random: Random, useBackgroundCompactor: boolean): EngineUnderTest {
   const fs = newDisk();
   const compactor = useBackgroundCompactor ? new ManualCompactor(fs) : undefined;
   const store = openStore(fs, randomOptions(random), compactor);

@@ -25,8 +25,8 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { tidyStore } from '../../support/tidy-store.ts';
-import { FullHistoryEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
+import { removeOrphansOrClose } from '../../support/tidy-store.ts';
+import { FullHistoryEngine, VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';
 
@@ -69,7 +69,7 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTIONS, compactor?: Compactor): LsmStore {
-  return tidyStore(openWithOrphans(fs, options, compactor));
+  return removeOrphansOrClose(openWithOrphans(fs, options, compactor));
 }
 
 /**
@@ -200,7 +200,7 @@ export function createFilledStore(
   for (let index = 1; index <= rounds; index++) {
     writeRandomVersions(writer, random, { count: 60, keys });
     saveCheckpoint(store, { index, term: 1 }, [`state ${index}`]);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
   }
   return { fs, store, model, writer, random, index: rounds };
 }

@@ -15,7 +15,7 @@ import {
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { LONG } from '../../support/long.ts';
-import { VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
+import { VersionWriter, collectResults, finishBackgroundWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   TINY_OPTIONS,
@@ -230,7 +230,7 @@ describe('sending and receiving', () => {
     for (let i = 1; i < 8; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       saveCheckpoint(store, { index: index + i, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
     readParts(source);
@@ -245,7 +245,7 @@ describe('sending and receiving', () => {
     const source = openSource(store);
     writeRandomVersions(writer, random, { count: 60 });
     saveCheckpoint(store, { index: index + 1, term: 1 });
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
     const contents = readContents(store);
     store.close();
     const filesBefore = fs.list(DIRECTORY);
