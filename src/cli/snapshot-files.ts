@@ -1,7 +1,7 @@
 /** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
 import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { ClusterMetadata } from '../cluster/identity.ts';
+import { ClusterMetadata } from '../cluster/cluster-metadata.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';

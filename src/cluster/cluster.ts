@@ -32,7 +32,7 @@ import { awaitLeader, compactHistory, resetCluster } from './shared-methods.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
-import { ClusterMetadata, NODES_DEFAULT } from './identity.ts';
+import { ClusterMetadata, NODES_DEFAULT } from './cluster-metadata.ts';
 import { Listeners } from './listeners.ts';
 import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';

@@ -59,7 +59,7 @@ export class RecordingFileSystem implements FileSystem {
       const inode = this.#nextInode;
       this.#nextInode += 1;
       this.#inodes.set(normalizedPath, inode);
-      this.effects.push({ kind: 'directoryEntries', changes: [{ path: normalizedPath, inode: inode }] });
+      this.effects.push({ kind: 'directoryEntries', changes: [{ path: normalizedPath, inode }] });
     }
     const inode = this.#inodes.get(normalizedPath);
     if (inode === undefined) throw new Error(`"${path}" is unknown`);

@@ -10,7 +10,7 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { computeMemoryLimitMiB, measureDirectoryBytes } from './load-engine.ts';
 import { KeyValueGenerator } from './load-keys.ts';
-import { type MemoryReport, ResidentMemorySampler } from './resident.ts';
+import { type MemoryReport, ResidentMemorySampler } from './resident-memory.ts';
 
 export interface ClusterLoadOptions {
   readonly engine: EngineKind;

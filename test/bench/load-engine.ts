@@ -11,7 +11,7 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import type { EngineKind, EngineStats } from '../../src/storage/version-engine.ts';
 import { KeyValueGenerator } from './load-keys.ts';
-import { type MemoryReport, ResidentMemorySampler } from './resident.ts';
+import { type MemoryReport, ResidentMemorySampler } from './resident-memory.ts';
 
 export interface EngineLoadOptions {
   readonly engine: EngineKind;

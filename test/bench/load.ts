@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describeMachine, printResult, printProgress, readArguments } from '../live/report.ts';
 import { loadCluster, timeRestarts } from './load-cluster.ts';
 import { loadEngine } from './load-engine.ts';
-import type { MemoryReport } from './resident.ts';
+import type { MemoryReport } from './resident-memory.ts';
 
 const DESCRIPTION = `Puts many keys of 16 bytes, and reports the speed and the memory use of the process.
   --what engine   writes directly to a storage engine, and then reopens it

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
-import { type RawConnection, openRawConnection } from '../server/wire.ts';
+import { type RawConnection, openRawConnection } from '../server/raw-connection.ts';
 import { listFollowers, startCluster, until } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */

@@ -21,7 +21,7 @@ import type { Message } from '../../src/raft/messages.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { HOSTILE_BYTES } from '../kv/hostile.ts';
 import { scaleIterations } from '../support/iterations.ts';
-import { findTypeError } from './ill-typed.ts';
+import { findTypeError } from './find-type-error.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const MAX_SAFE = Number.MAX_SAFE_INTEGER;

@@ -15,7 +15,7 @@ import { METHODS } from '../../src/server/etcd/methods.ts';
 import { buildFrame, buildSettings, uint32 } from '../support/http2-frames.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { base64 as b64 } from './etcd/placeholders.ts';
-import { sendAndReadLines } from './wire.ts';
+import { sendAndReadLines } from './raw-connection.ts';
 
 const VALUE_BYTES = 1_000_000;
 

@@ -8,7 +8,7 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-generators.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
-import { sendAndReadLines } from './wire.ts';
+import { sendAndReadLines } from './raw-connection.ts';
 
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;

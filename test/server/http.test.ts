@@ -7,7 +7,7 @@ import { detectProtocol } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
-import { openRawConnection, sendAndReadAll } from './wire.ts';
+import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
 
 let service: FakeService;
 let server: NodeServer;

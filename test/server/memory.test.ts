@@ -9,7 +9,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { LARGE_KEY_VALUES } from './greedy-clients.ts';
-import { openRawConnection } from './wire.ts';
+import { openRawConnection } from './raw-connection.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;

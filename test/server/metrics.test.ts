@@ -5,7 +5,7 @@ import type { NodeMetrics } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
-import { sendAndReadLines, openRawConnection } from './wire.ts';
+import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
 
 let service: FakeService;
 let server: NodeServer;

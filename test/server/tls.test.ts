@@ -22,7 +22,7 @@ import { LONG } from '../support/long.ts';
 import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
-import { openRawConnection, sendAndReadAll } from './wire.ts';
+import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
 
 const servers: NodeServer[] = [];
 

@@ -22,7 +22,7 @@ import { markLongIfTitleMatches } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
-import { sendAndReadLines, openRawConnection, sendAndReadAll } from './wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from './raw-connection.ts';
 
 const HOST = '127.0.0.1';
 const REQUEST_COUNT = 1500;

@@ -7,7 +7,7 @@ import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { useMoreIterations } from '../support/iterations.ts';
-import { createEngineUnderTest } from './lsm/lsm-subject.ts';
+import { createEngineUnderTest } from './lsm/lsm-engine-under-test.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 
 useMoreIterations();

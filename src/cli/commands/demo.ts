@@ -88,7 +88,7 @@ function checkOptionConflicts(args: Args): void {
 /** Returns the number of nodes in a data directory, or undefined if the directory does not hold a cluster yet. */
 async function countExistingNodes(dataDir: string | undefined): Promise<number | undefined> {
   if (dataDir === undefined) return undefined;
-  const { ClusterMetadata } = await import('../../cluster/identity.ts');
+  const { ClusterMetadata } = await import('../../cluster/cluster-metadata.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
   return ClusterMetadata.readHighestId(new NodeFileSystem(), resolve(dataDir));
 }

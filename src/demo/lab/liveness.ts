@@ -4,7 +4,7 @@
  * progress only with high probability (§5.2).
  */
 import { Random } from '../../lib/random.ts';
-import { measureTimeouts } from './probe.ts';
+import { measureTimeouts } from './isolated-node.ts';
 import { Violation } from './safety.ts';
 import {
   type FaultFreePlan,

@@ -4,7 +4,7 @@
  * not follow the message flow that an experiment expects, for example because they use pre-vote, the experiment produces no note.
  */
 import { RULES } from './figure2.ts';
-import { IsolatedNode } from './probe.ts';
+import { IsolatedNode } from './isolated-node.ts';
 import type { Note, StudentProgram } from './protocol.ts';
 
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */

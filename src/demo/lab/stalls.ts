@@ -5,7 +5,7 @@
 import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import { LATENCY_MS } from './liveness.ts';
-import { measureTimeouts } from './probe.ts';
+import { measureTimeouts } from './isolated-node.ts';
 import { countCommonEntries } from './safety.ts';
 import {
   type Detector,

@@ -1,5 +1,5 @@
 /** The progress that students' browsers report to the classroom server, and the counts that the teacher sees. */
-import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './address.ts';
+import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Tour steps and levels are identified by the names that they have in URLs. */
 export interface ProgressReport {

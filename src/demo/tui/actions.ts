@@ -1,5 +1,5 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
-import type { NodeSummary, DashboardState } from './snapshot.ts';
+import type { NodeSummary, DashboardState } from './dashboard-state.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
 export type ActionContext = DashboardState & { readonly node: NodeSummary };

@@ -1,5 +1,5 @@
 /**
- * The dashboard has three parts. session.ts runs commands on the cluster, snapshot.ts collects the plain data that the screen
+ * The dashboard has three parts. session.ts runs commands on the cluster, dashboard-state.ts collects the plain data that the screen
  * shows, and the Ink components in components/ draw that data.
  */
 import { render, useInput, useStdout } from 'ink';

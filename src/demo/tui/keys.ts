@@ -5,7 +5,7 @@
 import type { Key as InkKey } from 'ink';
 import { at } from '../../lib/assert.ts';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, TIME_KEYS } from './actions.ts';
-import type { UiState, DashboardState } from './snapshot.ts';
+import type { UiState, DashboardState } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;

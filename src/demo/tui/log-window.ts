@@ -1,5 +1,5 @@
 /** Chooses which log indexes to show when the logs do not fit on the screen. */
-import type { NodeSummary } from './snapshot.ts';
+import type { NodeSummary } from './dashboard-state.ts';
 
 /** A column shows one index of all logs. A `gap` stands for the indexes that are left out. */
 export type LogColumn = number | 'gap';

@@ -8,7 +8,7 @@ import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
-import { summarizeNodes } from './snapshot.ts';
+import { summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;

@@ -8,7 +8,7 @@ import { handleKey } from './keys.ts';
 import { KeyspaceWindowReader } from './keyspace.ts';
 import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
-import { type UiState, type DashboardState, summarizeCluster, summarizeNodes } from './snapshot.ts';
+import { type UiState, type DashboardState, summarizeCluster, summarizeNodes } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 

@@ -1,6 +1,6 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
 import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
-import type { EventLine } from './snapshot.ts';
+import type { EventLine } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;

@@ -1,7 +1,7 @@
 /** The layout of the page (header, lesson, cluster, side panel and timeline) and its global keyboard shortcuts. */
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
-import { previewDelivery } from '../lessons/reception.ts';
-import { type DiagramContent, buildDiagramContent } from '../lessons/story.ts';
+import { previewDelivery } from '../lessons/delivery-preview.ts';
+import { type DiagramContent, buildDiagramContent } from '../lessons/diagram-content.ts';
 import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
@@ -100,7 +100,7 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   // A violation opens the diagram automatically. If the student opens or closes the diagram, that choice applies until the scene
   // or the violation changes.
   const sceneAndViolationKey = `${scene?.urlFragment} ${violation?.text}`;
-  const [choice, setChoice] = useState({ sceneAndViolationKey: sceneAndViolationKey, isShown: false });
+  const [choice, setChoice] = useState({ sceneAndViolationKey, isShown: false });
   const shouldShow = choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : violation !== undefined;
   const isVisible = shouldShow && !isPlaying && trace.length > 0;
   const broken = scene?.lesson.broken;
@@ -110,7 +110,7 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   );
   const setDiagramShown = (isShown: boolean): void => {
     if (isShown) player.setPlaying(false);
-    setChoice({ sceneAndViolationKey: sceneAndViolationKey, isShown });
+    setChoice({ sceneAndViolationKey, isShown });
   };
   return [diagram, setDiagramShown];
 }

@@ -2,7 +2,7 @@
 import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
-import { FREE_PLAY_NAME } from '../lessons/address.ts';
+import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
 import { type ClassSummary, type ProgressReport, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';

@@ -6,7 +6,7 @@ import type { LinkedFailure } from '../lab/failure-link.ts';
 
 import type { CodeError, SentMessage, FailureStep } from '../lab/protocol.ts';
 import { formatMessage } from '../lab/report-text.ts';
-import { formatServers } from '../lessons/story-steps.ts';
+import { formatServers } from '../lessons/diagram-steps.ts';
 
 import { Prose } from './prose.tsx';
 

@@ -7,7 +7,7 @@ import type { Trace } from '../../sim/time-travel/trace.ts';
 import type { LinkedFailure } from '../lab/failure-link.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
 import { findServer, readHistory } from '../lessons/run-history.ts';
-import type { DiagramContent } from '../lessons/story.ts';
+import type { DiagramContent } from '../lessons/diagram-content.ts';
 import { useKeys } from './app.tsx';
 import { Cluster } from './cluster.tsx';
 import type { Selection } from './glyphs.tsx';

@@ -1,10 +1,10 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
 import { type ReactNode, useEffect, useRef } from 'react';
-import { FREE_PLAY_NAME } from '../lessons/address.ts';
+import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../lessons/lesson.ts';
 import { actsOnCluster, isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import type { DiagramContent } from '../lessons/story.ts';
+import type { DiagramContent } from '../lessons/diagram-content.ts';
 import { TOUR } from '../lessons/tour.ts';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';

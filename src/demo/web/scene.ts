@@ -2,7 +2,7 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
-import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/address.ts';
+import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/lesson-names.ts';
 import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';

@@ -5,8 +5,8 @@
  */
 import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
-import type { Step } from '../lessons/story-steps.ts';
-import type { DiagramContent } from '../lessons/story.ts';
+import type { Step } from '../lessons/diagram-steps.ts';
+import type { DiagramContent } from '../lessons/diagram-content.ts';
 
 /**
  * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message or step in

@@ -5,8 +5,8 @@
 import type { ReactNode, SVGProps } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
 import { findEntry, findServer } from '../lessons/run-history.ts';
-import { formatServers } from '../lessons/story-steps.ts';
-import { STEP_LETTERS, type DiagramContent } from '../lessons/story.ts';
+import { formatServers } from '../lessons/diagram-steps.ts';
+import { STEP_LETTERS, type DiagramContent } from '../lessons/diagram-content.ts';
 import { PositionedGroup, Box, EntryBox, RpcGlyph, type Point, SvgIcon, createTermStyle } from './glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 

@@ -1,6 +1,6 @@
 /** The space-time diagram of a run, with one lane for each server. Time runs to the right, or downwards on a phone. */
 import { type ReactNode, useMemo, useState } from 'react';
-import { STEP_LETTERS, type DiagramContent } from '../lessons/story.ts';
+import { STEP_LETTERS, type DiagramContent } from '../lessons/diagram-content.ts';
 import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from './glyphs.tsx';
 import { Prose } from './prose.tsx';
 import { layOutDiagram, measureCommand } from './space-time-layout.ts';

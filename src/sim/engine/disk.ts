@@ -241,7 +241,7 @@ export class CrashFileSystem implements FileSystem {
       const { directory, name } = this.#getParent(path, 'create');
       if (directory.cached.has(name)) throw createErrnoError('create', path, 'EEXIST');
       const inode = createFile();
-      this.#applyDirectoryChanges([{ directory, name, inode: inode }]);
+      this.#applyDirectoryChanges([{ directory, name, inode }]);
       return this.#createHandle(path, inode, true);
     });
   }

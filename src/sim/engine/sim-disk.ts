@@ -47,7 +47,7 @@ export class SimDisk {
    * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in memory
    */
   constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
-    const { seed, mirror: mirror } = options;
+    const { seed, mirror } = options;
     this.#random = new Random(seed);
     this.#mirror = mirror;
     const image = mirror?.load();

@@ -11,7 +11,7 @@ import { Random } from '../../lib/random.ts';
 import { type LockHolder, LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
 import { type EventLog, TIMER_LABEL } from './event-log.ts';
-import type { HarnessCluster } from './simulated-store.ts';
+import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
 
 /**

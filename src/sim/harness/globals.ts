@@ -20,7 +20,7 @@ import {
   hrtime,
   uptime,
 } from './fakes.ts';
-import { PERFORMANCE_FAKES } from './timeline.ts';
+import { PERFORMANCE_FAKES } from './performance.ts';
 import { PROMISE_TIMER_FAKES, SCHEDULER_FAKES, TIMER_FAKES, abortAfter, findTimer } from './timers.ts';
 
 /** The environment of the running code, or undefined if that code is not simulated. */

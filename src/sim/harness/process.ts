@@ -8,7 +8,7 @@ import { IdGenerator, type IdMask } from './ids.ts';
 import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
-import type { HarnessCluster } from './simulated-store.ts';
+import type { HarnessCluster } from './harness-cluster.ts';
 
 /** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);

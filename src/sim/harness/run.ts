@@ -10,7 +10,7 @@ import { type ProcessObserver, SimProcess } from './process.ts';
 import { createSimulatedClient } from './simulated-client.ts';
 import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
 import { wrapService } from './service.ts';
-import { HarnessCluster } from './simulated-store.ts';
+import { HarnessCluster } from './harness-cluster.ts';
 import { FailureTrace, getStoreOrder } from './failure-trace.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;

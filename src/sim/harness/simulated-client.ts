@@ -11,7 +11,7 @@ import { isObject } from '../../lib/validate.ts';
 import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
-import type { HarnessCluster } from './simulated-store.ts';
+import type { HarnessCluster } from './harness-cluster.ts';
 
 /**
  * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for the calling

@@ -7,7 +7,7 @@
  */
 import { type Operation, listSteps } from './history.ts';
 import { checkOperations } from './search.ts';
-import { type InitialState, isRelevant } from './moves.ts';
+import { type InitialState, isRelevant } from './compile.ts';
 import { type Explanation, explainViolation } from './explanation.ts';
 
 export interface CheckOptions {

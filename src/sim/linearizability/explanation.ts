@@ -4,7 +4,7 @@
  */
 import { unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
-import { type InitialState, compileHistory, type CompiledHistory } from './moves.ts';
+import { type InitialState, compileHistory, type CompiledHistory } from './compile.ts';
 import { findDeadEnd } from './search.ts';
 import { shrink, type CandidateOperation, type ShrunkHistory } from './shrink.ts';
 

@@ -3,7 +3,7 @@
  * search states that have failed. {@link CompiledOperation} defines certain and uncertain operations.
  */
 import { at } from '../../lib/assert.ts';
-import type { CompiledOperation } from './moves.ts';
+import type { CompiledOperation } from './compile.ts';
 
 /**
  * The starts and ends of the operations that are not linearized yet, in the order of time. They are kept in doubly linked lists,

@@ -26,7 +26,7 @@ import {
   type CompiledOperation,
   type CompiledHistory,
   UNKNOWN_VALUE_ID,
-} from './moves.ts';
+} from './compile.ts';
 import { checkRegister } from './register.ts';
 import { FailedStateCache, RemainingOperations } from './search-state.ts';
 

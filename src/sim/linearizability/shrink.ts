@@ -8,7 +8,7 @@
 import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 import { checkOperations } from './search.ts';
-import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './moves.ts';
+import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './compile.ts';
 import { checkRegister } from './register.ts';
 
 /**

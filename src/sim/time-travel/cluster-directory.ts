@@ -4,7 +4,7 @@ import { resolve as absolute, basename, join } from 'node:path';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
-import { ClusterMetadata } from '../../cluster/identity.ts';
+import { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { DirectoryMirror } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { removeAbandonedDirectories } from '../../cluster/abandoned-directories.ts';

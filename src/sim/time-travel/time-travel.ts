@@ -3,7 +3,7 @@
  * stored views of the cluster. To act at such a past moment, the run is rewound: it is replayed from its start up to that moment,
  * and continues from there as a new branch.
  */
-import type { ClusterMetadata } from '../../cluster/identity.ts';
+import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';

@@ -19,7 +19,7 @@ import { EMPTY_LEVELS, applyLevelsEdit } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
 import { readStateFile } from './state-file.ts';
 import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
-import { LsmCheckpointSource } from './tables-source.ts';
+import { LsmCheckpointSource } from './checkpoint-source.ts';
 import { Tree } from './tree.ts';
 
 export interface LsmStoreOptions {

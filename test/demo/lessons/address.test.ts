@@ -1,6 +1,6 @@
 /** Tests the names that identify tour pages and levels in links. */
 import { expect, test } from 'vitest';
-import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
+import { LESSONS_BY_NAME } from '../../../src/demo/lessons/lesson-names.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { LANDING_PAGE, TOUR } from '../../../src/demo/lessons/tour.ts';
 

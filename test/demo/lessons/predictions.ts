@@ -1,6 +1,6 @@
 /** Compares what `previewDelivery()` predicts for a message with what the real node then does, in runs with random faults. */
 import { expect } from 'vitest';
-import { previewDelivery } from '../../../src/demo/lessons/reception.ts';
+import { previewDelivery } from '../../../src/demo/lessons/delivery-preview.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';

@@ -1,6 +1,6 @@
 /** Tests the explanations of why a server accepts or rejects a message. */
 import { expect, test } from 'vitest';
-import { previewDelivery } from '../../../src/demo/lessons/reception.ts';
+import { previewDelivery } from '../../../src/demo/lessons/delivery-preview.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 import { markLongIfTitleMatches } from '../../support/long.ts';

@@ -1,7 +1,7 @@
 /** Tests the stories (step-by-step explanations) of handwritten traces, and the descriptions of the Raft rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
-import { buildDiagramContent } from '../../../src/demo/lessons/story.ts';
+import { buildDiagramContent } from '../../../src/demo/lessons/diagram-content.ts';
 import { layOutDiagram } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';

@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
-import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
+import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
 import { makePrintable, measureWidth } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';

@@ -7,7 +7,7 @@ import { countKeyspaceRows, Screen } from '../../../src/demo/tui/components/scre
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import type { Size } from '../../../src/demo/tui/layout.ts';
 import { DashboardSession } from '../../../src/demo/tui/session.ts';
-import type { DashboardState } from '../../../src/demo/tui/snapshot.ts';
+import type { DashboardState } from '../../../src/demo/tui/dashboard-state.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 export const SMALL_TERMINAL: Size = { width: 80, height: 24 };

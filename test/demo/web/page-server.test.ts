@@ -6,7 +6,7 @@ import { hostname } from 'node:os';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
+import { LESSONS_BY_NAME } from '../../../src/demo/lessons/lesson-names.ts';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/demo/lessons/classroom.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';

@@ -6,7 +6,7 @@ import {
   isInstalled,
   runUntilBytesSent,
   startWithSnapshot,
-} from '../late-follower.ts';
+} from '../lagging-follower.ts';
 
 describe('a follower that is far behind', { timeout: 120_000 }, () => {
   test('receives 64 MiB over links that lose a tenth of the frames, without delaying a heartbeat', () => {

@@ -16,7 +16,7 @@ import {
   getNode3ReplicationMode,
   runUntilBytesSent,
   startWithSnapshot,
-} from '../late-follower.ts';
+} from '../lagging-follower.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** These options save a snapshot every hundred entries, and keep hardly any log. */

@@ -6,7 +6,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { openRawConnection } from '../wire.ts';
+import { openRawConnection } from '../raw-connection.ts';
 import { StoreService } from './store-service.ts';
 
 let service: StoreService;

@@ -12,7 +12,7 @@ import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 let service: FakeService;

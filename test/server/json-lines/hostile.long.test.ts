@@ -15,8 +15,8 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
-import type { RawConnection } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
+import type { RawConnection } from '../raw-connection.ts';
 
 const MIB = 1_048_576;
 /** The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too. */

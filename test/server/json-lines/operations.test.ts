@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService } from '../fake-service.ts';
-import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../wire.ts';
+import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 
 let cluster: Cluster;
 let port: number;

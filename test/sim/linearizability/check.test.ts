@@ -5,7 +5,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { type Operation, type Step, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Explanation } from '../../../src/sim/linearizability/explanation.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
-import { compileHistory } from '../../../src/sim/linearizability/moves.ts';
+import { compileHistory } from '../../../src/sim/linearizability/compile.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { scaleIterations } from '../../support/iterations.ts';

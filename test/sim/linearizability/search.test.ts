@@ -6,13 +6,13 @@ import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
-import { type InitialState, compileHistory } from '../../../src/sim/linearizability/moves.ts';
+import { type InitialState, compileHistory } from '../../../src/sim/linearizability/compile.ts';
 import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedStateCache } from '../../../src/sim/linearizability/search-state.ts';
 import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { measureMinCpuMs } from '../../support/work.ts';
+import { measureMinCpuMs } from '../../support/cpu-time.ts';
 import {
   REALISTIC_HISTORY_PARAMS,
   type HistoryParams,

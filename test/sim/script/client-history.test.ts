@@ -18,7 +18,7 @@ import {
   parseHistoryScript,
 } from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { measureMinCpuMs } from '../../support/work.ts';
+import { measureMinCpuMs } from '../../support/cpu-time.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };

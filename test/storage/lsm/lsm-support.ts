@@ -25,7 +25,7 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { removeOrphansOrClose } from '../../support/tidy-store.ts';
+import { removeOrphansOrClose } from '../../support/remove-orphans.ts';
 import { FullHistoryEngine, VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';

@@ -188,7 +188,7 @@ describe('parseEdit()', () => {
   test('reads what formatEdit() wrote', () => {
     for (const state of STATES) {
       for (const edit of [createFullEdit(state), createEdit(3)])
-        expect(parseEdit(formatEdit(edit))).toEqual({ kind: 'edit', edit: edit });
+        expect(parseEdit(formatEdit(edit))).toEqual({ kind: 'edit', edit });
     }
   });
 

@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
-import type { UiState } from '../snapshot.ts';
+import type { UiState } from '../dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 

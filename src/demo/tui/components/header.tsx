@@ -4,7 +4,7 @@
  */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import type { ClusterSummary } from '../snapshot.ts';
+import type { ClusterSummary } from '../dashboard-state.ts';
 import { formatNode } from '../text.ts';
 import { Accent, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';

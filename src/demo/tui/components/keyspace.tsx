@@ -4,7 +4,7 @@ import type { ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import type { KeyRow, KeyspaceView } from '../keyspace.ts';
-import type { DashboardState } from '../snapshot.ts';
+import type { DashboardState } from '../dashboard-state.ts';
 import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 

@@ -2,7 +2,7 @@
 import { Fragment, type ReactNode } from 'react';
 import { chooseColumns, type LogColumn } from '../log-window.ts';
 import { findTerm } from '../queries.ts';
-import type { NodeSummary } from '../snapshot.ts';
+import type { NodeSummary } from '../dashboard-state.ts';
 import { alignCenter } from '../text.ts';
 import { Muted, type FixedWidthProps, Span, getTermStyle } from './theme.tsx';
 

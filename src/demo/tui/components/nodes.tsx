@@ -3,7 +3,7 @@ import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
-import type { NodeSummary } from '../snapshot.ts';
+import type { NodeSummary } from '../dashboard-state.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';

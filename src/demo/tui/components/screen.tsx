@@ -2,7 +2,7 @@
 import { Box, Text } from 'ink';
 import type { ReactNode } from 'react';
 import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size } from '../layout.ts';
-import type { DashboardState } from '../snapshot.ts';
+import type { DashboardState } from '../dashboard-state.ts';
 import { Details } from './details.tsx';
 import { Events } from './events.tsx';
 import { countFooterRows, Footer } from './footer.tsx';

@@ -6,7 +6,7 @@ import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import type { ReactNode } from 'react';
 import type { Tone } from '../event-text.ts';
 import type { Size } from '../layout.ts';
-import type { NodeSummary, DashboardState } from '../snapshot.ts';
+import type { NodeSummary, DashboardState } from '../dashboard-state.ts';
 
 /** The props of a component that is given a width and chooses its own height. */
 export type FixedWidthProps = Readonly<{ dashboard: DashboardState; width: number }>;

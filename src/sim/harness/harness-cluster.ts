@@ -7,7 +7,7 @@ import { VERSION } from '../../lib/version.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { encodeRun } from '../time-travel/run-text.ts';
-import { HarnessNode } from './store-node.ts';
+import { HarnessNode } from './harness-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
 import { VirtualRun } from '../time-travel/virtual-run.ts';
 import type { VirtualAction } from '../time-travel/api.ts';

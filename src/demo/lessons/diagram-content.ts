@@ -30,7 +30,7 @@ import {
   describeUndecidedElection,
   describeFirstAppend,
   describeSnapshot,
-} from './story-steps.ts';
+} from './diagram-steps.ts';
 
 /** The letters that label the steps. The diagram shows at most one step per letter. */
 export const STEP_LETTERS = 'abcd';

@@ -5,7 +5,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { type RawConnection, sendAndReadLines, openRawConnection } from './wire.ts';
+import { type RawConnection, sendAndReadLines, openRawConnection } from './raw-connection.ts';
 
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
