@@ -1,4 +1,7 @@
-/** Runs the slow examples of the documentation: test runners, a search for a race, and programs that must be installed first. */
+/**
+ * Runs the slow examples of the documentation: those that start a test runner, search for a race condition, or need another npm
+ * package.
+ */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +11,7 @@ import { installNode, installPackage } from './support/npm-packages.ts';
 import {
   ROOT,
   maskNumbers,
-  findBlocks,
+  findCodeBlocks,
   makeProject,
   readPage,
   raiseTimeLimit,
@@ -19,16 +22,19 @@ import {
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** The global setup files that share one store among all test files. The guide shows two for Jest and one for Node.js. */
+/**
+ * The global setup and teardown files from the guide, which let all test files share one cluster. The first two are for Jest, and
+ * the third is for `node:test`.
+ */
 const globalSetups = Array.from(
   readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
 );
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
-writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
+writeFileSync(join(folder, 'store.mjs'), findCodeBlocks('store').join(''));
 
 test('Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`', async () => {
-  for (const [index, code] of findBlocks('vitest').entries()) {
+  for (const [index, code] of findCodeBlocks('vitest').entries()) {
     const commonJsCode = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
       .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
@@ -46,8 +52,8 @@ test('Jest passes the Vitest examples, once the Vitest import is removed and the
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
 
-test('Vitest passes the examples, some of which share one store', async () => {
-  for (const [index, code] of findBlocks('vitest').entries())
+test('Vitest passes the examples, some of which share one cluster', async () => {
+  for (const [index, code] of findCodeBlocks('vitest').entries())
     writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
@@ -58,8 +64,8 @@ test('Vitest passes the examples, some of which share one store', async () => {
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
 
-test('the race is found, and reported as the guide shows', () => {
-  const [program = '', expectedReport = ''] = findBlocks('race');
+test('the simulator finds the race condition in the example, and prints the documented report', () => {
+  const [program = '', expectedReport = ''] = findCodeBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), program);
   const env = { ...process.env, NODE_ENV: '' };
   const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
@@ -73,11 +79,11 @@ test('the race is found, and reported as the guide shows', () => {
   });
 });
 
-test('Node.js 24 starts one store for all test files', async () => {
+test('the global setup for node:test starts one cluster for all test files on Node.js 24', async () => {
   const code = `
     import { test } from 'node:test';
     import { connect } from 'oxide-kv/client';
-    test('reaches it', async () => {
+    test('connects to the shared cluster', async () => {
       const client = await connect(process.env.OXIDE_KV_ENDPOINT);
       await client.clear('');
       await client.close();
@@ -91,7 +97,7 @@ test('Node.js 24 starts one store for all test files', async () => {
 test('node-cron runs each occurrence of a job on only one of several servers', async () => {
   symlinkSync(installPackage('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
   const cluster = await startCluster({ clientPorts: true });
-  const code = findBlocks('cron')
+  const code = findCodeBlocks('cron')
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");
   const servers = cluster.nodes.map((node) => startServerProgram(code, folder, node.client));

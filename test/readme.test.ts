@@ -1,4 +1,7 @@
-/** Runs the examples of the documentation. Code blocks marked `run`, `server`, `check` and so on must behave as documented. */
+/**
+ * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a tag, such
+ * as `run` or `server`, after the language name.
+ */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -18,22 +21,22 @@ import {
   PAGES,
   ROOT,
   maskNumbers,
-  findBlocks,
+  findCodeBlocks,
   makeProject,
   readPage,
   runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
-import { LONG, makeLongWhere } from './support/long.ts';
+import { LONG, markLongIfTitleMatches } from './support/long.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
-interface Step {
+interface ConsoleStep {
   readonly command: string;
   readonly output: string;
 }
 
-function parseSteps(mark: string): readonly Step[] {
-  const parts = findBlocks(mark).join('').split(/^\$ /m).slice(1);
+function parseSteps(tag: string): readonly ConsoleStep[] {
+  const parts = findCodeBlocks(tag).join('').split(/^\$ /m).slice(1);
   return parts.map((part) => {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
@@ -60,10 +63,10 @@ describe('the documentation', () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  test('has blocks of every kind', () => {
-    expect(findBlocks('run')).toHaveLength(6);
-    expect(findBlocks('vitest')).toHaveLength(3);
-    for (const mark of [
+  test('has the expected number of code blocks with each tag', () => {
+    expect(findCodeBlocks('run')).toHaveLength(6);
+    expect(findCodeBlocks('vitest')).toHaveLength(3);
+    for (const tag of [
       'lead',
       'cron',
       'config',
@@ -75,14 +78,14 @@ describe('the documentation', () => {
       'check',
       'script',
     ])
-      expect(findBlocks(mark), mark).toHaveLength(1);
+      expect(findCodeBlocks(tag), tag).toHaveLength(1);
     expect(parseSteps('server')).toHaveLength(3);
     expect(parseSteps('cli')).toHaveLength(7);
   });
 
-  test.each(findBlocks('run').map((code, index) => [index + 1, code] as const))(
+  test.each(findCodeBlocks('run').map((code, index) => [index + 1, code] as const))(
     'program %i prints what its comments say',
-    makeLongWhere(/program (?!1 )/),
+    markLongIfTitleMatches(/program (?!1 )/),
     async (number, code) => {
       const file = `program-${number}.mjs`;
       writeFileSync(join(folder, file), code);
@@ -91,21 +94,21 @@ describe('the documentation', () => {
     },
   );
 
-  test('one server becomes leader, and another takes over when the lock is deleted', async () => {
-    const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
+  test('one application server wins the leader lock, and the other takes over when the lock is deleted', async () => {
+    const servers = [1, 2].map((id) => startServerProgram(findCodeBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
-    // If the other server is still starting, the current leader gets the lock again, so the deletion is repeated.
+    // If the other server is still starting, the same server acquires the lock again. The lock is therefore deleted repeatedly.
     await until('the other server is the leader', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);
     });
   });
 
-  test('a server reads its configuration, and sees later changes', async () => {
+  test('an application server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
-    const lines = startServerProgram(findBlocks('config').join(''), folder, getAddress(1));
+    const lines = startServerProgram(findCodeBlocks('config').join(''), folder, getAddress(1));
     await until('the server has read the configuration', () => lines.length === 1);
     await client.set('config', '{"color":"blue"}');
     await until('the server has seen the change', () => lines.length === 2);
@@ -113,13 +116,13 @@ describe('the documentation', () => {
     await client.clear('');
   });
 
-  test('the test for node:test passes', LONG, async () => {
-    writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
+  test('the example that uses node:test passes', LONG, async () => {
+    writeFileSync(join(folder, 'counter.mjs'), findCodeBlocks('node-test').join(''));
     expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
-  test('the script prints the documented output', async () => {
-    const [scriptText = ''] = findBlocks('script');
+  test('the demo script prints the documented output', async () => {
+    const [scriptText = ''] = findCodeBlocks('script');
     writeFileSync(join(folder, 'isolated.txt'), scriptText);
     const options = ['--nodes', '3', '--seed', '1', '--script', join(folder, 'isolated.txt')];
     const { out } = await runInProcess(['demo', ...options]);
@@ -143,7 +146,7 @@ describe('the documentation', () => {
     }
   });
 
-  test('the status table has the columns shown, and a leader', async () => {
+  test('the status table has the documented columns, and shows one leader', async () => {
     const [step] = parseSteps('status');
     const { out } = await runInProcess(['status', '-e', getAddress(1)]);
     expect(parseHeadings(out)).toEqual(parseHeadings(step?.output));
@@ -153,16 +156,16 @@ describe('the documentation', () => {
 
   test('the check command prints the documented verdict for the example history', async () => {
     const file = join(folder, 'history.jsonl');
-    writeFileSync(file, findBlocks('history').join(''));
+    writeFileSync(file, findCodeBlocks('history').join(''));
     const [step] = parseSteps('check');
     const args = step?.command.split(' ').slice(2) ?? [];
     const result = await runInProcess(args.map((arg) => (arg === 'history.jsonl' ? file : arg)));
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
-  test('has a shell script that ends by itself', LONG, async () => {
+  test('has a shell script that starts a cluster, writes a key and exits', LONG, async () => {
     const port = await findFreePorts(3);
-    const [documentedScript = ''] = findBlocks('waits');
+    const [documentedScript = ''] = findCodeBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
     const localScript = documentedScript
       .replaceAll('npx oxide-kv', `node ${program}`)
@@ -177,7 +180,7 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
   });
 
-  test('names only commands that exist, with their options', async () => {
+  test('mentions only commands and options that exist', async () => {
     const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
     const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));

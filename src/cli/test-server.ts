@@ -1,10 +1,10 @@
 /**
- * Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` both use this module, and differ only in their
- * flags and their output.
+ * Runs the test server, a simulated cluster that replaces etcd in the tests of other programs. `serve --test` and `oxide-etcd`
+ * both use this module, and differ only in their flags and their output.
  */
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
-import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';
+import type { TestServer, TestServerOptions } from '../sim/script/test-server.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, awaitStart } from './failure.ts';
@@ -12,7 +12,7 @@ import { EXIT, UsageError, awaitStart } from './failure.ts';
 /** The setting is also available as an environment variable, because test frameworks often do not let the user add flags. */
 export const TIME_OPTION: Options = {
   '--time running|stopped':
-    'Whether the time of the test server runs from the start, or waits for a command (default $OXIDE_TIME or running)',
+    'Whether the virtual clock of the test server runs from the start, or advances only on command (default $OXIDE_TIME or running)',
 };
 
 export function isTimeStopped(args: Args, env: Context['env']): boolean {
@@ -38,16 +38,16 @@ export function expandAddress<T extends Address>(address: T): readonly T[] {
 
 /** Runs the test server until a signal arrives, and returns the exit code. Calls `onReady` once the server accepts clients. */
 export async function runTestServer(
-  options: TestStoreOptions,
+  options: TestServerOptions,
   context: Context,
-  onReady: (store: TestStore) => void,
+  onReady: (store: TestServer) => void,
 ): Promise<number> {
   const signal = context.watchSignals();
-  let store: TestStore | undefined;
+  let store: TestServer | undefined;
   try {
     // The server is imported on demand, so that the help and usage errors appear quickly.
     const serverModule = await import('../sim/script/test-server.ts');
-    store = await awaitStart(serverModule.TestStore.start(options));
+    store = await awaitStart(serverModule.TestServer.start(options));
     onReady(store);
     await signal.stopped;
     return EXIT.ok;

@@ -79,48 +79,52 @@ describe('Cluster servers', () => {
 });
 
 describe('startStandaloneNode()', () => {
-  test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', LONG, async () => {
-    const directory = temporaryDirectory();
-    const basePort = await findFreePorts(6);
-    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
-    const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
-    const start = async (id: number): Promise<StandaloneNode> => {
-      const node = await startStandaloneNode({
-        id,
-        addr: at(addresses, id - 1),
-        clientAddr: at(clientAddresses, id - 1),
-        peers: addresses.map((addr, i) => ({ id: i + 1, addr })).filter((peer) => peer.id !== id),
-        dataDir: `${directory}/${id}`,
-        forward: true,
-      });
-      onTestFinished(() => node.stop());
-      return node;
-    };
-    const nodes = await Promise.all([1, 2, 3].map(start));
-    const messages: string[] = [];
-    for (const node of nodes) node.onEvent(({ text }) => messages.push(text));
-    const client = await connect(clientAddresses, { timeoutMs: 20_000 });
-    onTestFinished(() => client.close());
-    for (const [i, server] of clientAddresses.entries()) {
-      expect(await sendLine(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({
-        status: 'ok',
-      });
-    }
-    const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
-    const leader = Number(data.raft.leader);
-    await at(nodes, leader - 1).stop();
-    // The leader handed over before it stopped, so no other node had to detect its absence.
-    expect(messages).toContainEqual(
-      expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
-    );
-    await client.set('without', 'one');
-    await start(leader);
-    const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
-    expect(response).toEqual({ status: 'ok', data: 'one' });
-    expect(await client.scan('k')).toHaveLength(3);
-  });
+  test(
+    'forms a cluster over TCP that keeps working while one node is stopped, and lets that node rejoin',
+    LONG,
+    async () => {
+      const directory = temporaryDirectory();
+      const basePort = await findFreePorts(6);
+      const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
+      const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
+      const start = async (id: number): Promise<StandaloneNode> => {
+        const node = await startStandaloneNode({
+          id,
+          addr: at(addresses, id - 1),
+          clientAddr: at(clientAddresses, id - 1),
+          peers: addresses.map((addr, i) => ({ id: i + 1, addr })).filter((peer) => peer.id !== id),
+          dataDir: `${directory}/${id}`,
+          forward: true,
+        });
+        onTestFinished(() => node.stop());
+        return node;
+      };
+      const nodes = await Promise.all([1, 2, 3].map(start));
+      const messages: string[] = [];
+      for (const node of nodes) node.onEvent(({ text }) => messages.push(text));
+      const client = await connect(clientAddresses, { timeoutMs: 20_000 });
+      onTestFinished(() => client.close());
+      for (const [i, server] of clientAddresses.entries()) {
+        expect(await sendLine(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({
+          status: 'ok',
+        });
+      }
+      const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
+      const leader = Number(data.raft.leader);
+      await at(nodes, leader - 1).stop();
+      // The leader transferred leadership before it stopped, so no other node had to wait for an election timeout.
+      expect(messages).toContainEqual(
+        expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
+      );
+      await client.set('without', 'one');
+      await start(leader);
+      const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
+      expect(response).toEqual({ status: 'ok', data: 'one' });
+      expect(await client.scan('k')).toHaveLength(3);
+    },
+  );
 
-  test('rejects a malformed address and a taken port', async () => {
+  test('rejects a malformed address and a port that is in use', async () => {
     const dataDir = temporaryDirectory();
     const port = await findFreePorts(2);
     const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };

@@ -1,4 +1,4 @@
-/** Tests the guarantees of locks against a real store. Tests that would take long run in virtual time. */
+/** Tests the guarantees of locks against a real cluster. Tests that need long waits use virtual time. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -7,7 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
-import { LONG, makeLongWhere } from '../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../support/long.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };
@@ -32,42 +32,42 @@ function holdLock(client: ClusterClient, name: string): Promise<AbortSignal> {
 }
 
 /** Calls every method that writes, and returns the results. */
-async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
+async function callAllWriteMethods(fencedClient: FencedClient): Promise<readonly unknown[]> {
   return [
-    (await store.set('job/a', '1')) > 0,
-    (await store.set('job/b', '1', { ttlMs: 60_000 })) > 0,
-    await store.cas('job/a', '1', '2'),
-    await store.cas('job/a', '1', '3'),
-    await store.cas('job/c', null, '1'),
-    await store.delete('job/c'),
-    await store.delete('job/c'),
-    await store.transaction(async (tx) => tx.set('job/d', `${await tx.getText('job/a')}`)),
-    await store.clear('job/b'),
+    (await fencedClient.set('job/a', '1')) > 0,
+    (await fencedClient.set('job/b', '1', { ttlMs: 60_000 })) > 0,
+    await fencedClient.cas('job/a', '1', '2'),
+    await fencedClient.cas('job/a', '1', '3'),
+    await fencedClient.cas('job/c', null, '1'),
+    await fencedClient.delete('job/c'),
+    await fencedClient.delete('job/c'),
+    await fencedClient.transaction(async (tx) => tx.set('job/d', `${await tx.getText('job/a')}`)),
+    await fencedClient.clear('job/b'),
   ];
 }
 
 describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open) => {
   test('passes its callback a client with all methods, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
-    await client.lock('fenced', async (signal, _token, store) => {
-      const unfencedResults = await writeAll(client);
+    await client.lock('fenced', async (signal, _token, fencedClient) => {
+      const unfencedResults = await callAllWriteMethods(client);
       await client.clear('job/');
-      expect(await writeAll(store)).toEqual(unfencedResults);
+      expect(await callAllWriteMethods(fencedClient)).toEqual(unfencedResults);
       expect(unfencedResults).toEqual([true, true, true, false, true, true, false, undefined, 1]);
       await other.delete('fenced');
       await other.lock('fenced', async () => {
         const lateWrites: readonly (() => Promise<unknown>)[] = [
-          () => store.set('job/a', 'late'),
-          () => store.set('job/a', 'late', { ttlMs: 60_000 }),
-          () => store.cas('job/a', '2', 'late'),
-          () => store.delete('job/a'),
-          () => store.clear('job/'),
-          () => store.transaction((tx) => tx.set('job/a', 'late')),
+          () => fencedClient.set('job/a', 'late'),
+          () => fencedClient.set('job/a', 'late', { ttlMs: 60_000 }),
+          () => fencedClient.cas('job/a', '2', 'late'),
+          () => fencedClient.delete('job/a'),
+          () => fencedClient.clear('job/'),
+          () => fencedClient.transaction((tx) => tx.set('job/a', 'late')),
         ];
         for (const run of lateWrites) expect(await catchErrorCode(run())).toBe('compare_failed');
         expect(signal.aborted).toBe(true);
-        expect(await store.getText('job/a')).toBe('2');
-        expect((await store.scan('job/')).length).toBe(2);
+        expect(await fencedClient.getText('job/a')).toBe('2');
+        expect((await fencedClient.scan('job/')).length).toBe(2);
       });
     });
     await Promise.all([client.close(), other.close()]);
@@ -105,7 +105,7 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open
   });
 });
 
-class ForeignSignal extends EventTarget implements AbortSignal {
+class JsdomLikeSignal extends EventTarget implements AbortSignal {
   readonly aborted = false;
   readonly reason = undefined;
   readonly onabort = null;
@@ -142,7 +142,7 @@ describe('lock()', () => {
   });
 
   test('accepts a signal of jsdom, which is not an instance of Node’s AbortSignal', async () => {
-    const signal = new ForeignSignal();
+    const signal = new JsdomLikeSignal();
     expect(await cluster.client().lock('foreign', () => 'mine', { signal })).toBe('mine');
   });
 
@@ -159,10 +159,10 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   const client = virtualCluster.client();
   const values: unknown[] = [];
   const write = async (): Promise<void> => {
-    await client.lock('job', async (_signal, _token, store) => {
-      await store.set('a', '1', { ttlMs: 5000 });
-      await store.cas('a', '1', '2');
-      values.push(await store.getText('a'));
+    await client.lock('job', async (_signal, _token, fencedClient) => {
+      await fencedClient.set('a', '1', { ttlMs: 5000 });
+      await fencedClient.cas('a', '1', '2');
+      values.push(await fencedClient.getText('a'));
     });
     await sleepFor(virtualCluster.time, 20_000);
     values.push(await client.getText('a'));
@@ -172,110 +172,118 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   expect(values).toEqual(['2', undefined]);
 });
 
-test('servers that elect a leader with a lock continue after a long outage of the store', LONG, async () => {
-  const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
-  onTestFinished(() => virtualCluster.stop());
-  const { time } = virtualCluster;
-  const electedNames: string[] = [];
-  const failures: unknown[] = [];
-  let leaderCount = 0;
-  const serve = async (name: string): Promise<never> => {
-    const client = virtualCluster.client({ timeoutMs: 1000 });
-    const runAsLeader = async (signal: AbortSignal, _token: number, store: FencedClient): Promise<void> => {
-      electedNames.push(name);
-      leaderCount += 1;
-      if (leaderCount > 1) failures.push(`${name} leads at the same time as another server`);
-      try {
-        while (!signal.aborted) {
-          await store.set('seen', name);
-          await sleepFor(time, 1000);
+test(
+  'applications that elect their leader with a lock elect a new one after a long outage of the cluster',
+  LONG,
+  async () => {
+    const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
+    onTestFinished(() => virtualCluster.stop());
+    const { time } = virtualCluster;
+    const electedNames: string[] = [];
+    const failures: unknown[] = [];
+    let leaderCount = 0;
+    const serve = async (name: string): Promise<never> => {
+      const client = virtualCluster.client({ timeoutMs: 1000 });
+      const runAsLeader = async (signal: AbortSignal, _token: number, fencedClient: FencedClient): Promise<void> => {
+        electedNames.push(name);
+        leaderCount += 1;
+        if (leaderCount > 1) failures.push(`${name} leads at the same time as another server`);
+        try {
+          while (!signal.aborted) {
+            await fencedClient.set('seen', name);
+            await sleepFor(time, 1000);
+          }
+        } catch (error) {
+          expect(error).toMatchObject({ name: 'OxideError' });
         }
-      } catch (error) {
-        expect(error).toMatchObject({ name: 'OxideError' });
-      }
-      leaderCount -= 1;
+        leaderCount -= 1;
+      };
+      for (;;) await client.lock('leader', runAsLeader);
     };
-    for (;;) await client.lock('leader', runAsLeader);
-  };
-  for (const name of ['anna', 'ben']) void serve(name).catch((error: unknown) => failures.push(error));
-  expect(await time.runFor(60_000, () => electedNames.length === 1)).toBe(true);
-  await Promise.all(virtualCluster.nodes.map((node) => node.crash()));
-  await time.runFor(30_000, () => false);
-  expect({ electionCount: electedNames.length, leading: leaderCount }).toEqual({
-    electionCount: 1,
-    leading: 0,
-  });
-  for (const node of virtualCluster.nodes) void node.restart();
-  expect(await time.runFor(60_000, () => electedNames.length === 2)).toBe(true);
-  expect(failures).toEqual([]);
-});
+    for (const name of ['anna', 'ben']) void serve(name).catch((error: unknown) => failures.push(error));
+    expect(await time.runFor(60_000, () => electedNames.length === 1)).toBe(true);
+    await Promise.all(virtualCluster.nodes.map((node) => node.crash()));
+    await time.runFor(30_000, () => false);
+    expect({ electionCount: electedNames.length, leading: leaderCount }).toEqual({
+      electionCount: 1,
+      leading: 0,
+    });
+    for (const node of virtualCluster.nodes) void node.restart();
+    expect(await time.runFor(60_000, () => electedNames.length === 2)).toBe(true);
+    expect(failures).toEqual([]);
+  },
+);
 
 describe.each([
   ['one cluster', 1],
   ['shards', 2],
-])('work that outlives its lock, over %s', makeLongWhere(/shards/), (_, clusterCount) => {
-  const open = async (): Promise<ClusterClient> => {
-    const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
-    const clients = clusters.map((each) => each.client());
-    const client = clusterCount === 1 ? at(clients, 0) : sharded(clients);
-    onTestFinished(async () => {
-      await client.close();
-      await Promise.all(clusters.map((each) => each.stop()));
-    });
-    return client;
-  };
-
-  test('causes a warning, whichever method it calls', async () => {
-    const client = await open();
-    const calls: Readonly<Record<string, () => PromiseLike<unknown>>> = {
-      get: () => client.get('a'),
-      set: () => client.set('a', '1'),
-      cas: () => client.cas('a', '1', '2'),
-      increment: () => client.increment('a'),
-      transaction: () => client.transaction((tx) => tx.set('a', '1')),
-      scan: () => client.scan('a'),
-      delete: () => client.delete('a'),
-      clear: () => client.clear('a'),
+])(
+  'async work that continues after its lock is released, on %s',
+  markLongIfTitleMatches(/shards/),
+  (_, clusterCount) => {
+    const open = async (): Promise<ClusterClient> => {
+      const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
+      const clients = clusters.map((each) => each.client());
+      const client = clusterCount === 1 ? at(clients, 0) : sharded(clients);
+      onTestFinished(async () => {
+        await client.close();
+        await Promise.all(clusters.map((each) => each.stop()));
+      });
+      return client;
     };
-    for (const [name, call] of Object.entries(calls)) {
-      const warnings = await captureWarnings(() => runAfterRelease(client, name, call));
-      expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
-    }
-  });
 
-  test('gets an error that explains why its write is rejected', async () => {
-    const client = await open();
-    await expect(runAfterRelease(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
-      'it was released when its function ended',
-    );
-  });
+    test('causes a warning, whichever method it calls', async () => {
+      const client = await open();
+      const calls: Readonly<Record<string, () => PromiseLike<unknown>>> = {
+        get: () => client.get('a'),
+        set: () => client.set('a', '1'),
+        cas: () => client.cas('a', '1', '2'),
+        increment: () => client.increment('a'),
+        transaction: () => client.transaction((tx) => tx.set('a', '1')),
+        scan: () => client.scan('a'),
+        delete: () => client.delete('a'),
+        clear: () => client.clear('a'),
+      };
+      for (const [name, call] of Object.entries(calls)) {
+        const warnings = await captureWarnings(() => runAfterRelease(client, name, call));
+        expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
+      }
+    });
 
-  test('causes no warning if it takes the lock again, and work that the callback awaits causes none either', async () => {
-    const client = await open();
-    const warnings = await captureWarnings(async () => {
-      await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
-      await client.lock('outer', async () => {
-        await client.lock('inner', () =>
-          client.transaction((tx) => ['a', 'b', 'c', 'd'].map((key) => tx.set(key, '1'))),
-        );
+    test('gets an error that explains why its write is rejected', async () => {
+      const client = await open();
+      await expect(runAfterRelease(client, 'late', (fencedClient) => fencedClient.set('a', '1'))).rejects.toThrow(
+        'it was released when its callback ended',
+      );
+    });
+
+    test('causes no warning if it takes the lock again. Awaited work causes no warning either', async () => {
+      const client = await open();
+      const warnings = await captureWarnings(async () => {
+        await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
+        await client.lock('outer', async () => {
+          await client.lock('inner', () =>
+            client.transaction((tx) => ['a', 'b', 'c', 'd'].map((key) => tx.set(key, '1'))),
+          );
+          await client.get('a');
+        });
         await client.get('a');
       });
-      await client.get('a');
+      expect(warnings).toBe('');
     });
-    expect(warnings).toBe('');
-  });
-});
+  },
+);
 
 /** Starts work in the callback of a lock, and lets the work continue only after the lock is released. */
 async function runAfterRelease(
   client: ClusterClient,
   name: string,
-  work: (store: FencedClient) => PromiseLike<unknown>,
+  work: (fencedClient: FencedClient) => PromiseLike<unknown>,
 ): Promise<unknown> {
   let resume: (() => void) | undefined;
   const released = new Promise<void>((resolve) => (resume = resolve));
-  const { lateResult } = await client.lock(name, (_signal, _token, store) => ({
-    lateResult: released.then(() => work(store)),
+  const { lateResult } = await client.lock(name, (_signal, _token, fencedClient) => ({
+    lateResult: released.then(() => work(fencedClient)),
   }));
   resume?.();
   return lateResult;

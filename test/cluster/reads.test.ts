@@ -1,15 +1,15 @@
-/** Tests reads at every node of a cluster on real threads, with and without lease reads. */
+/** Tests that reads are linearizable at every node of a real cluster, both with ReadIndex and with a leader lease. */
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
-import { makeLongWhere } from '../support/long.ts';
+import { markLongIfTitleMatches } from '../support/long.ts';
 
 const READ_MODES: readonly (readonly [string, ClusterOptions])[] = [
-  ['through a quorum round', {}],
-  ['from a lease', { leaseReads: true }],
+  ['with ReadIndex', {}],
+  ['with a leader lease', { leaseReads: true }],
 ];
 
-describe.each(READ_MODES)('a read %s', makeLongWhere(/quorum/), (_, options) => {
+describe.each(READ_MODES)('a read %s', markLongIfTitleMatches(/quorum/), (_, options) => {
   test('sees earlier writes at every node, even after the leader is gone', async () => {
     await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
     const writer = cluster.client();

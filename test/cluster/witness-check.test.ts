@@ -1,6 +1,6 @@
 /**
- * Tests data directories of a cluster whose node 3 is a witness, that is, a voter that stores no data. The fixtures were written
- * by the last version that supported witnesses.
+ * Tests that old data directories are rejected if their cluster has a witness, that is, a voter that stores no data. Witnesses
+ * are no longer supported. The fixtures were written by the last version that supported them, and their witness is node 3.
  */
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,7 +13,7 @@ import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
-import { LONG, makeLongWhere } from '../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../support/long.ts';
 
 /** Writes the files of a fixture into a new directory. */
 function unpackFixture(name: string): string {
@@ -38,32 +38,36 @@ function readTree(directory: string): readonly (readonly string[])[] {
     });
 }
 
-describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', makeLongWhere(/snapshot|lsm/), (name) => {
-  test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
-    const directory = unpackFixture(name);
-    const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
-    for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);
-    expect(check(3)).toThrow(/it belongs to a witness.*remove node 3/);
-  });
-
-  test('does not start, and no file changes', async () => {
-    const dataDir = unpackFixture(name);
-    const before = readTree(dataDir);
-    await expect(Cluster.start({ dataDir })).rejects.toThrow('witnesses are no longer supported');
-    const inVirtualTime = ClusterDirectory.open(dataDir, {
-      nodes: undefined,
-      engine: undefined,
-      name: 'test',
+describe.each(['log', 'snapshot', 'lsm'])(
+  'a cluster with a witness (%s)',
+  markLongIfTitleMatches(/snapshot|lsm/),
+  (name) => {
+    test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
+      const directory = unpackFixture(name);
+      const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
+      for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);
+      expect(check(3)).toThrow(/it belongs to a witness.*remove node 3/);
     });
-    await expect(inVirtualTime).rejects.toThrow('witnesses are no longer supported');
-    expect(readTree(dataDir)).toEqual(before);
-  });
-});
+
+    test('does not start, and no file changes', async () => {
+      const dataDir = unpackFixture(name);
+      const before = readTree(dataDir);
+      await expect(Cluster.start({ dataDir })).rejects.toThrow('witnesses are no longer supported');
+      const openingInSimulator = ClusterDirectory.open(dataDir, {
+        nodes: undefined,
+        engine: undefined,
+        name: 'test',
+      });
+      await expect(openingInSimulator).rejects.toThrow('witnesses are no longer supported');
+      expect(readTree(dataDir)).toEqual(before);
+    });
+  },
+);
 
 test('inspect() does not report the log of a witness as damaged', () => {
-  const work = inspect({ path: join(unpackFixture('log'), 'node-3'), verify: true });
-  let step = work.next();
-  while (step.done !== true) step = work.next();
+  const inspectionSteps = inspect({ path: join(unpackFixture('log'), 'node-3'), verify: true });
+  let step = inspectionSteps.next();
+  while (step.done !== true) step = inspectionSteps.next();
   expect(JSON.stringify(step.value.findings)).toContain('it belongs to a witness');
   expect(step.value.findings).toHaveLength(1);
 });

@@ -1,6 +1,6 @@
 /**
- * The conformance suite for {@link CheckpointStore}, on a disk that loses unsynced writes. The tests of each implementation call
- * it.
+ * The conformance suite for {@link CheckpointStore}. It runs on a simulated disk that loses unsynced writes. Each
+ * implementation's test file runs this suite.
  */
 import { describe, expect, test } from 'vitest';
 
@@ -28,16 +28,17 @@ import {
   verifyIncoming,
 } from '../support/checkpoints.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { NOW, VersionWriter, collectResults, finishWork } from '../support/version-model.ts';
+import { LATEST_REVISION, VersionWriter, collectResults, finishBackgroundWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
 /**
- * State lines that could confuse a line-based file format, such as blank lines and lines that look like the file's own records.
+ * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file format, because
+ * they are blank or look like the file's own records.
  */
 const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
-export function checkpointStoreConformance(name: string, createStore: StoreFactory): void {
+export function describeCheckpointStore(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
   const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
@@ -93,7 +94,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
         for (let isDone = false; !isDone; isDone = checkpoint.advance()) writeRandomVersions(writer, random, 3);
-        expect(store.engine.get('later', NOW)?.value).toBe('x');
+        expect(store.engine.get('later', LATEST_REVISION)?.value).toBe('x');
         if (lastIndex === 7) {
           expected = collectResults(store.engine);
           saveCheckpoint(store, { index: 7, term: 1 }, ['six']);
@@ -110,9 +111,9 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       const before = collectResults(store.engine, compactedRevision);
       const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
-      finishWork(store.engine);
-      while (!checkpoint.advance()) finishWork(store.engine);
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
+      while (!checkpoint.advance()) finishBackgroundWork(store.engine);
+      finishBackgroundWork(store.engine);
       expect(collectResults(reopenAfterCrash(fs).engine, compactedRevision)).toEqual(before);
     });
 
@@ -131,7 +132,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         largestStepBytes = Math.max(largestStepBytes, fs.usedBytes - bytesBefore);
       expect(stepCount).toBeGreaterThan(10);
       expect(largestStepBytes).toBeLessThan(3 * 2 ** 20);
-      expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
+      expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, LATEST_REVISION)).length).toBe(15_000);
     });
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
@@ -212,7 +213,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       for (let index = 6; index < 10; index++) {
         writeRandomVersions(writer, new Random(index), 100);
         store.engine.compact(writer.revision - 20);
-        finishWork(store.engine);
+        finishBackgroundWork(store.engine);
         saveCheckpoint(store, { index, term: 2 });
       }
       const target = open(newDisk());
@@ -232,7 +233,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       secondSource.close();
     });
 
-    test('a checkpoint whose parts are lost and duplicated in transit is installed durably and unchanged', () => {
+    test('a checkpoint is installed durably and unchanged, although the network drops and duplicates some of its parts', () => {
       for (const seed of ['a', 'b', 'c']) {
         const { store } = createStoreWithCheckpoint(seed);
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
@@ -240,7 +241,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         const random = new Random(seed);
         saveCheckpoint(store, { index: 9, term: 2, config: ['x'] }, STATE_LINES);
         const { engine } = target;
-        const iterator = engine.scan(ALL_KEYS, NOW);
+        const iterator = engine.scan(ALL_KEYS, LATEST_REVISION);
         iterator.next();
         const incoming = transfer(store, target, random);
         expect(incoming.meta).toEqual({ index: 9, term: 2, config: ['x'] });
@@ -254,7 +255,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       }
     });
 
-    test('an engine accepts writes after an installation, and its checkpoint can be sent to another store', () => {
+    test('after install(), a store accepts writes and can send its next checkpoint to another store', () => {
       const { store } = createStoreWithCheckpoint();
       const { fs, store: target } = createStoreWithCheckpoint('another');
       saveCheckpoint(store, { index: 9, term: 2 });
@@ -361,7 +362,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       source.close();
     });
 
-    test('corruption on disk causes an error or has no effect on the contents', () => {
+    test('corruption on disk is either detected or harmless', () => {
       const random = new Random('rot');
       const { fs, store } = createStoreWithCheckpoint();
       saveCheckpoint(store, { index: 6, term: 1 }, ['six']);

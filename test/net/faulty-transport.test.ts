@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { LinkTable, NODES_MAX } from '../../src/net/faults.ts';
+import { LinkFaultTable, LINK_NODE_ID_MAX } from '../../src/net/faults.ts';
 import { FaultyTransport } from '../../src/net/faulty-transport.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
@@ -9,7 +9,7 @@ const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 /** The transport of node 1, which is connected to node 2. Its timers fire only when the test runs them. */
 class Fixture {
-  readonly links = new LinkTable();
+  readonly links = new LinkFaultTable();
   readonly timers: { readonly delayMs: number; readonly run: () => void }[] = [];
   /** The numbers of the envelopes that reached the inner transport. */
   readonly sentNumbers: number[] = [];
@@ -27,17 +27,17 @@ class Fixture {
 }
 
 describe('FaultyTransport', () => {
-  test('sends nothing over a cut link, counts the failed sends, and sends again once the link is healed', () => {
+  test('sends nothing over a blocked link, counts the failed sends, and sends again once the link is healed', () => {
     const { links, transport, sentNumbers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
     links.set(1, 2, HEALTHY);
     transport.send(2, [createNumberedEnvelope(2)]);
     expect(sentNumbers).toEqual([2]);
-    expect(transport.traffic.get(2)?.failedCount).toBe(1);
+    expect(transport.traffic.get(2)?.failedSendCount).toBe(1);
   });
 
-  test('a cut link stops incoming frames, and does not affect the opposite direction', () => {
+  test('rejects incoming frames on a blocked link, and still sends in the opposite direction', () => {
     const { links, transport, sentNumbers } = new Fixture();
     links.set(2, 1, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
@@ -54,7 +54,7 @@ describe('FaultyTransport', () => {
     expect(sentNumbers.length).toBeLessThan(1500);
   });
 
-  test('delays a copy of the envelopes by the delay of the link', () => {
+  test('sends after the delay of the link, and ignores later changes to the array of envelopes', () => {
     const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     const envelopes: Envelope[] = [createNumberedEnvelope(1)];
@@ -65,7 +65,7 @@ describe('FaultyTransport', () => {
     expect(sentNumbers).toEqual([1]);
   });
 
-  test('loses a delayed frame when the link is cut or the peer reconnects meanwhile', () => {
+  test('drops a delayed frame if the link is blocked or the peer reconnects during the delay', () => {
     const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     transport.send(2, [createNumberedEnvelope(1)]);
@@ -91,7 +91,7 @@ describe('FaultyTransport', () => {
 
   test('passes frames for a node outside the link table straight to the inner transport', () => {
     const { transport, sentNumbers } = new Fixture();
-    transport.send(NODES_MAX + 1, [createNumberedEnvelope(1)]);
+    transport.send(LINK_NODE_ID_MAX + 1, [createNumberedEnvelope(1)]);
     expect(sentNumbers).toEqual([1]);
   });
 });

@@ -47,7 +47,7 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
       [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3],
       'entries that cannot be read',
     ],
-    ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY.encoded, 9, 3], 'follow prev'],
+    ['entries whose indexes do not continue from `prev`', [1, 3, 1, 2, 5, 9, 4, ENTRY.encoded, 9, 3], 'follow prev'],
     ['a length that exceeds the remaining bytes', [9, 1, 1, { count: 5 }, 1, 2, 3, 4], '5 items are too many'],
     ['an unknown error code', [10, 1, 8, 0, 99, ''], 'an unknown enum value'],
     ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL], 'beyond totalBytes'],
@@ -84,14 +84,14 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
   it.each<[string, readonly number[], string]>([
     ['an empty frame', [], 'an unterminated number'],
     ['a frame that ends after its tag', [ENVELOPES_TAG], 'cut short'],
-    ['another version', [0x31, 0, 0, 0, 0], '49 is out of range'],
+    ['a frame with the tag of another protocol version', [0x31, 0, 0, 0, 0], '49 is out of range'],
     ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0], 'bytes after its end'],
     [
       'a frame that announces four billion envelopes',
       [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff],
       '4294967295 items are too many',
     ],
-    ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3], '1 is out of range'],
+    ['an envelope for a shard other than 0', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3], '1 is out of range'],
     ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3], 'shortest form'],
     [
       'a varint with too many continuation bytes',

@@ -1,11 +1,14 @@
-/** Checks that a backup in etcd's format either contains exactly the state at its start or fails, whatever happens meanwhile. */
+/**
+ * Tests backups in etcd's format. A backup must contain exactly the state from the moment it began, despite concurrent writes, or
+ * else fail.
+ */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { concatBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
-import { type Operation, type QueryResult, encodeKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
+import { type Operation, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
 import type { Backup } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
@@ -22,7 +25,7 @@ const TINY_LSM: StorageChoice = {
     memtableBytesMax: 8192,
     tableBytesMax: 4096,
     blockBytes: 256,
-    level0Tables: 2,
+    level0CompactionTrigger: 2,
   },
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];
@@ -42,7 +45,7 @@ function startWithHistory(storage: StorageChoice): {
     write(createPut(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
     if (i % 5 === 0) write(generateOperation(random, i));
   }
-  write(createPut('for a while', 'x', encodeKeyLeaseTtl(60_001)));
+  write(createPut('for a while', 'x', encodeSingleKeyLeaseTtl(60_001)));
   return { network, write };
 }
 
@@ -81,24 +84,28 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
-test('a backup on a disk that is too full suggests export, and the node keeps running', LONG, () => {
-  const { network } = startWithHistory(TINY_LSM);
-  const { fs, running } = network.host(1);
-  fs.capacityBytes = fs.usedBytes + 100;
-  expect(() => readBackup(running.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
-  fs.capacityBytes = Infinity;
-  expect(readBackup(running.openBackup()).hasBucket('key')).toBe(true);
-});
+test(
+  'a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running',
+  LONG,
+  () => {
+    const { network } = startWithHistory(TINY_LSM);
+    const { fs, runningNode } = network.host(1);
+    fs.capacityBytes = fs.usedBytes + 100;
+    expect(() => readBackup(runningNode.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
+    fs.capacityBytes = Infinity;
+    expect(readBackup(runningNode.openBackup()).hasBucket('key')).toBe(true);
+  },
+);
 
-describe.each(STORES)('a backup of $kind', (storage) => {
+describe.each(STORES)('a backup of the $kind engine', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = startWithHistory(storage);
     for (const retainedRevisions of [150, 40, 0]) {
-      write({ kind: 'compact', revision: network.host(1).running.summary.revision - retainedRevisions });
+      write({ kind: 'compact', revision: network.host(1).runningNode.summary.revision - retainedRevisions });
       const expected = queryHash(network, { kind: 'hash', revision: 0 });
       if (expected.kind !== 'hash') expect.fail(expected.kind);
       let stepCount = 0;
-      const file = readBackup(network.host(1).running.openBackup(), () => {
+      const file = readBackup(network.host(1).runningNode.openBackup(), () => {
         stepCount += 1;
         write(createPut(`key ${stepCount % 100}`, 'later'));
         if (stepCount === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
@@ -112,13 +119,14 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
-    const file = readBackup(network.host(1).running.openBackup());
+    const file = readBackup(network.host(1).runningNode.openBackup());
     const leases = Array.from(file.readBucket('lease'), decodeLeaseRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
-    // This is the lease of the key with a TTL. Its id is negative, and etcd drops such leases, so the backup gives it another id.
+    // This is the internal lease of the key that was written with a TTL. Its id is negative, and etcd would drop such a lease, so
+    // the backup gives it another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]));
     // etcd encodes a revision as eight bytes, an underscore, and eight bytes of sub-revision. The byte 120 is "x".
@@ -133,7 +141,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
 
   test('is limited to four at a time, and fails when the node stops', () => {
     const { network } = startWithHistory(storage);
-    const node = network.host(1).running;
+    const node = network.host(1).runningNode;
     const backups = Array.from({ length: 5 }, () => node.openBackup());
     expect(backups[4]?.next()).toMatchObject({ kind: 'error', code: 'overloaded' });
     backups[0]?.close();

@@ -6,38 +6,38 @@ import { NodeNetwork } from '../support/node-network.ts';
 import { LONG } from '../support/long.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
-  const network = new NodeNetwork({ nodes, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true });
   network.run(30);
   expect(network.runUntilElected().id).toBe(1);
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
 test('if the first initial member reaches no peer, it stays a follower and another node is elected', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true });
   for (const other of [2, 3]) {
     network.link(1, other, { isCut: true });
     network.link(other, 1, { isCut: true });
   }
   network.run(30);
-  expect(network.upHosts.map(({ running }) => running.status().raft.role)).toEqual(Array(3).fill('follower'));
+  expect(network.upHosts.map(({ runningNode }) => runningNode.status().raft.role)).toEqual(Array(3).fill('follower'));
   expect(network.runUntilElected().id).not.toBe(1);
 });
 
 test('the first initial member does not disturb the leader when it restarts', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true });
   network.run(30);
   network.crash(1);
   const newLeader = network.runUntilElected();
-  const { term } = newLeader.running.status().raft;
+  const { term } = newLeader.runningNode.status().raft;
   network.start(1);
   network.run(network.nowMs + 1000);
   expect(network.runUntilElected().id).toBe(newLeader.id);
-  expect(newLeader.running.status().raft.term).toBe(term);
+  expect(newLeader.runningNode.status().raft.term).toBe(term);
 });
 
 /** Returns whether node 1 leads at any time in the next ten seconds. */
 function becomesLeader(network: NodeNetwork): boolean {
-  return network.runUntil(() => network.host(1).running.status().raft.role === 'leader', 10_000);
+  return network.runUntil(() => network.host(1).runningNode.status().raft.role === 'leader', 10_000);
 }
 
 /** Adds nodes 2 and 3 to a cluster of one. */
@@ -49,10 +49,10 @@ function addTwoNodes(network: NodeNetwork): void {
     // Wait until the new node is a voter.
     network.run(network.nowMs + 1000);
   }
-  expect(network.host(3).running.status().raft.config.voters).toEqual([1, 2, 3]);
+  expect(network.host(3).runningNode.status().raft.config.voters).toEqual([1, 2, 3]);
 }
 
-describe('the sole initial member of a grown cluster, after losing its disk,', () => {
+describe('the only initial member of a cluster that has since grown, after losing its disk,', () => {
   const SOLE_VOTER_WAIT_MS = 3000;
 
   /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
@@ -60,7 +60,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     const network = new NodeNetwork({
       nodes: 1,
       seed: 7,
-      shouldElectAtOnce: true,
+      shouldCampaignOnBootstrap: true,
       soleVoterWaitMs: SOLE_VOTER_WAIT_MS,
     });
     expect(network.runUntilElected().id).toBe(1);
@@ -75,7 +75,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     network.runUntilElected();
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
-    // Node 1 does not lead after another restart either, when its disk has the term of the other nodes.
+    // Node 1 has now stored the term of the other nodes. It must not become leader after another restart either.
     network.crash(1);
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
@@ -107,7 +107,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
-    // Node 1 also does not lead between the next connection from node 2 and the rejection that follows.
+    // When node 2 reconnects, its rejection takes a moment to arrive. Node 1 must not become leader in that interval either.
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);
@@ -115,7 +115,7 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
   });
 
   test('stops permanently when it runs on a backup of its directory that was made before the cluster grew', () => {
-    const network = new NodeNetwork({ nodes: 1, seed: 7, shouldElectAtOnce: true });
+    const network = new NodeNetwork({ nodes: 1, seed: 7, shouldCampaignOnBootstrap: true });
     network.runUntilElected();
     network.backUp(1);
     addTwoNodes(network);
@@ -127,8 +127,10 @@ describe('the sole initial member of a grown cluster, after losing its disk,', (
     expect(becomesLeader(network)).toBe(true);
     network.heal();
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
-    expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);
-    expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
+    expect(network.runUntil(() => network.host(1).runningNode.getInvariantState().storage === 'failed', 10_000)).toBe(
+      true,
+    );
+    expect(network.host(1).runningNode.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({
       kind: 'done',
     });

@@ -12,7 +12,7 @@ import type { Call } from '../../src/sim/engine/disk.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { SoloNode, createHello, createDisk, withoutHandshakes, createPutEntries } from './solo.ts';
+import { SoloNode, createHello, createDisk, omitHellosAndAlarms, createPutEntries } from './solo.ts';
 
 const ENGINES = [
   ['memory', { kind: 'memory' }],
@@ -32,14 +32,14 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   const leader = network.leader?.id ?? 0;
   for (let i = 0; i < 30; i++) expect(network.submitAndWait(leader, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
-  return { network, leader, term: network.host(leader).running.status().raft.term };
+  return { network, leader, term: network.host(leader).runningNode.status().raft.term };
 }
 
 function fillDisks(network: NodeNetwork, ids: readonly number[], freeBytes = 0): void {
   for (const { id, fs } of network.hosts) if (ids.includes(id)) fs.capacityBytes = fs.usedBytes + freeBytes;
 }
 
-function freeDisks(network: NodeNetwork): void {
+function removeDiskLimits(network: NodeNetwork): void {
   for (const { fs } of network.hosts) fs.capacityBytes = Infinity;
 }
 
@@ -57,7 +57,7 @@ function timeRequest(
 describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) => {
   test.each([3, 5])('keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)', (nodes) => {
     const { network, leader, term } = startCluster({ storage, nodes });
-    const originalNodes = network.hosts.map(({ running }) => running);
+    const originalNodes = network.hosts.map(({ runningNode }) => runningNode);
     fillDisks(
       network,
       network.hosts.map(({ id }) => id),
@@ -65,28 +65,28 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     const inFlightWrite = network.submit(leader, createPutRequest('in flight'));
     for (let round = 0; round < 5; round++) {
       network.run(network.nowMs + 1000);
-      for (const { id, running } of network.hosts) {
+      for (const { id, runningNode } of network.hosts) {
         expect(timeRequest(network, id, GET)).toMatchObject({
           reply: { kind: 'read', result: { keyValue: { value: encodeUtf8('v'.repeat(300)) } } },
         });
         const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
         expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
         expect(elapsedMs).toBeLessThan(100);
-        expect(running.status().storage).toBe('full');
+        expect(runningNode.status().storage).toBe('full');
       }
       expect(network.leader?.id).toBe(leader);
     }
     expect(inFlightWrite.outcome, 'the outcome of the in-flight write is reported as unknown').toMatchObject({
       code: 'unknown',
     });
-    freeDisks(network);
+    removeDiskLimits(network);
     network.run(network.nowMs + 700);
     for (const { id } of network.hosts)
       expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
     network.run(network.nowMs + 1000);
-    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
-    expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
-    const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
+    expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
+    expect(network.hosts.map(({ runningNode }) => runningNode)).toEqual(originalNodes);
+    const hashes = new Set(network.hosts.map(({ runningNode }) => runningNode.stateHash));
     expect(hashes.size).toBe(1);
     expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
   });
@@ -102,7 +102,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
       const request = createWriteRequest(createDelete(`k${i}`));
-      const deletion = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
+      const deletion = network.submit(1, request, { forward: true, retryInNodeSession: i % 2 === 1 });
       expect(network.runUntil(() => deletion.outcome !== undefined, 5000)).toBe(true);
       expect(deletion.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });
     }
@@ -110,7 +110,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
 });
 
 describe('a cluster in which some disks are full', () => {
-  test('changes its leader only if a majority has space', () => {
+  test('replaces a leader whose disk is full only if a majority of the nodes has free space', () => {
     for (const fullDiskCount of [1, 2]) {
       const { network, leader } = startCluster();
       const others = [1, 2, 3].filter((id) => id !== leader);
@@ -156,20 +156,20 @@ describe('a cluster in which some disks are full', () => {
     for (let i = 0; i < 10; i++) {
       fillDisks(network, [1, 2, 3]);
       network.run(network.nowMs + 900);
-      freeDisks(network);
+      removeDiskLimits(network);
       network.run(network.nowMs + 700);
       expect(network.submitAndWait(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
     }
-    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
+    expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
   });
 });
 
 const needsDescriptor = ({ kind }: Call): boolean => ['create', 'open', 'list', 'syncDirectory'].includes(kind);
 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
-  test('waits for a descriptor, reports the remedy, and continues by itself', () => {
+  test('waits for a descriptor, suggests raising the limit, and recovers without a restart', () => {
     const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
-    const { fs, running } = network.host(1);
+    const { fs, runningNode } = network.host(1);
     const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
       needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
@@ -180,7 +180,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     });
     expect(network.submitAndWait(1, GET).kind).toBe('read');
     // The state `short` means that a resource other than disk space is exhausted.
-    expect(running.status().storage).toBe('short');
+    expect(runningNode.status().storage).toBe('short');
     const diskEvents = network
       .host(1)
       .takeEvents()
@@ -189,9 +189,9 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     fs.intercept = undefined;
     network.run(network.nowMs + 2000);
     expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
-    expect(network.host(1).running).toBe(running);
+    expect(network.host(1).runningNode).toBe(runningNode);
     network.run(network.nowMs + 2000);
-    expect(running.status().storage).toBe('ok');
+    expect(runningNode.status().storage).toBe('ok');
   });
 
   test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN'] as const)(
@@ -199,7 +199,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     (errno) => {
       for (let callOffset = 1; callOffset < 400; callOffset += 41) {
         const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
-        const { fs, running } = network.host(1);
+        const { fs, runningNode } = network.host(1);
         const firstFaultyCall = fs.callCount + callOffset;
         const mayFail = (call: Call): boolean =>
           errno.endsWith('MFILE') || errno === 'ENFILE' ? needsDescriptor(call) : !call.kind.startsWith('sync');
@@ -213,12 +213,12 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         network.run(network.nowMs + 3000);
         // If a read failed while an entry was being applied, the state in memory is incomplete. A restart applies the entry again
         // from the log.
-        if (running.mustRestart) {
+        if (runningNode.mustRestart) {
           network.crash(1);
           expect(network.start(1)).toBe(true);
           network.run(network.nowMs + 1000);
         }
-        expect(network.host(1).running.status().storage, `call ${callOffset}`).toBe('ok');
+        expect(network.host(1).runningNode.status().storage, `call ${callOffset}`).toBe('ok');
         expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
       }
     },
@@ -233,26 +233,27 @@ test('a node that joins while its disk is full still knows after a restart that 
   for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
   joiningNode.runTurns();
   fs.capacityBytes = fs.usedBytes;
-  // The leaders probe at index 9, so the joining node must abstain until its log reaches that index. It gets only three entries.
+  // The leaders probe at index 9, so the joining node must not vote until its log reaches that index. It receives only three
+  // entries.
   const prev = { index: 9, term: 1 };
   joiningNode.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();
   fs.capacityBytes = Infinity;
-  expect(withoutHandshakes(joiningNode.runTurns(1000))).toMatchObject([
+  expect(omitHellosAndAlarms(joiningNode.runTurns(1000))).toMatchObject([
     { message: { kind: 'appendReject', hasLostEntries: true } },
   ]);
   const logStart = { index: 0, term: 0 };
   const entries = createPutEntries(1, 1, 3);
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev: logStart, entries, commit: 0, round: 2 });
-  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+  expect(omitHellosAndAlarms(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
 
   const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
   restartedNode.deliver(2, createHello(2));
   restartedNode.runTurns(10_000);
   restartedNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 3, term: 1 } });
-  expect(withoutHandshakes(restartedNode.runTurns())).toMatchObject([
+  expect(omitHellosAndAlarms(restartedNode.runTurns())).toMatchObject([
     { message: { kind: 'voteReply', granted: false } },
   ]);
 });

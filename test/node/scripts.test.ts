@@ -1,9 +1,9 @@
-/** Runs the scripts in scripts/, each of which tests one scenario on whole nodes. */
+/** Runs the scripts in scripts/, each of which tests one scenario on complete nodes. */
 import { describe } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
-import { makeLongWhere } from '../support/long.ts';
+import { markLongIfTitleMatches } from '../support/long.ts';
 
 describe('node scripts', () => {
   testScripts(
@@ -12,6 +12,6 @@ describe('node scripts', () => {
       const script = createNodeScript();
       return runScript(source, (command) => script.run(command));
     },
-    makeLongWhere(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
+    markLongIfTitleMatches(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
   );
 });

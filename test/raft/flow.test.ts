@@ -6,9 +6,7 @@ import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
 import { LONG } from '../support/long.ts';
 
-/**
- * The state of a leader that has not compacted its log (`base` is the last compacted index) and is in its first heartbeat round.
- */
+/** The state of a leader that has not compacted its log and is in its first heartbeat round. */
 const LEADER = { compactedIndex: 0, round: 1 };
 
 const LARGE_WINDOW = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
@@ -26,11 +24,12 @@ function filterAppends(packets: readonly Packet[], to: number): readonly Packet[
   return packets.filter((packet) => packet.to === to && packet.kind === 'message' && packet.message.kind === 'append');
 }
 
+/** Returns the terms of 20,000 consecutive entries that all belong to `term`. */
 function repeatTerm(term: number): readonly number[] {
   return Array.from({ length: 20_000 }, () => term);
 }
 
-function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
+function createNetworkWithLeader(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
   const network = new RaftNetwork(options);
   network.step(1, { kind: 'campaign' });
   network.deliverAll();
@@ -41,7 +40,7 @@ function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>
 describe('Progress', () => {
   it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
     const progress = createReplicatingProgress({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
-    for (const last of [2, 5, 9]) progress.recordSent(last, 1, 0);
+    for (const lastIndex of [2, 5, 9]) progress.recordSent(lastIndex, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
     progress.recordAck(4, LEADER, 0);
     expect(progress.isFull).toBe(false);
@@ -63,14 +62,14 @@ describe('Progress', () => {
     expect(progress.isFull).toBe(false);
   });
 
-  it('reports whether an acknowledgement advances the match index, and replicates from there', () => {
+  it('reports whether an acknowledgement advances the match index, and continues to replicate after that index', () => {
     const progress = new Progress(2, 8, 0, LARGE_WINDOW);
     expect(progress.recordAck(3, LEADER, 0)).toBe(true);
     expect(progress.view).toEqual({ id: 2, mode: 'replicate', match: 3, next: 4 });
     expect(progress.recordAck(3, LEADER, 0)).toBe(false);
   });
 
-  it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
+  it('never probes at an acknowledged entry, and forgets the messages in flight when it enters probe mode', () => {
     const progress = createReplicatingProgress(LARGE_WINDOW);
     progress.recordAck(5, LEADER, 0);
     progress.recordSent(9, 10, 0);
@@ -89,14 +88,14 @@ describe('Progress', () => {
     expect(progress.view).toMatchObject({ mode: 'replicate', next: 6 });
   });
 
-  it('counts messages in flight only in replicate mode', () => {
+  it('recordSent() fails an assertion outside replicate mode', () => {
     expect(() => new Progress(2, 1, 0, LARGE_WINDOW).recordSent(1, 1, 0)).toThrow(AssertionError);
   });
 });
 
 describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
     network.deliverAll();
@@ -104,7 +103,7 @@ describe('replication', () => {
   });
 
   it('limits the bytes in flight to the window', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
@@ -113,7 +112,7 @@ describe('replication', () => {
   });
 
   it('splits a long log into appends of bounded size', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     // Each entry has 28 bytes, so four entries fit into an append of 115 bytes.
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
     for (const packet of filterAppends(network.messages.heldMessages, 2)) {
@@ -125,7 +124,7 @@ describe('replication', () => {
   });
 
   it('probes a silent follower once per heartbeat, without resending the entries', () => {
-    const network = createElectedNetwork({ nodes: 3, seed: 1 });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1 });
     let sentPackets: Packet[] = [];
     network.messages.startDropping((packet) => {
       if (packet.to === 3) sentPackets.push(packet);
@@ -146,29 +145,33 @@ describe('replication', () => {
     ).toBe(true);
   });
 
-  it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', LONG, () => {
-    const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
-    const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
-    let rejectionCount = 0;
-    let appendCount = 0;
-    const network = new RaftNetwork({
-      nodes: 2,
-      seed: 1,
-      disks: new Map([
-        [1, { terms: leaderTerms }],
-        [2, { terms: followerTerms }],
-      ]),
-      onTrace: (_, { event, packet }) => {
-        if (event?.kind === 'reject') rejectionCount += 1;
-        if (packet !== undefined) appendCount += filterAppends([packet], 2).length;
-      },
-    });
-    network.step(1, { kind: 'campaign' });
-    network.deliverAll();
-    expect(network.leader?.id).toBe(1);
-    expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
-    expect(rejectionCount).toBeLessThanOrEqual(4);
-    // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
-    expect(appendCount).toBeLessThanOrEqual(8);
-  });
+  it(
+    'reconciles two diverged logs of 40,000 entries in a few messages if the entries belong to only a few terms',
+    LONG,
+    () => {
+      const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
+      const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
+      let rejectionCount = 0;
+      let appendCount = 0;
+      const network = new RaftNetwork({
+        nodes: 2,
+        seed: 1,
+        disks: new Map([
+          [1, { entryTerms: leaderTerms }],
+          [2, { entryTerms: followerTerms }],
+        ]),
+        onTrace: (_, { event, packet }) => {
+          if (event?.kind === 'reject') rejectionCount += 1;
+          if (packet !== undefined) appendCount += filterAppends([packet], 2).length;
+        },
+      });
+      network.step(1, { kind: 'campaign' });
+      network.deliverAll();
+      expect(network.leader?.id).toBe(1);
+      expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
+      expect(rejectionCount).toBeLessThanOrEqual(4);
+      // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
+      expect(appendCount).toBeLessThanOrEqual(8);
+    },
+  );
 });

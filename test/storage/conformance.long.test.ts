@@ -1,22 +1,23 @@
 /**
- * Runs the checkpoint conformance tests on both stores, and the engine conformance tests on a tree with a background compactor.
+ * Runs the checkpoint conformance tests on `MemoryStore` and `LsmStore`, and the engine conformance tests on an LSM tree with a
+ * background compactor.
  */
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
+import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { useMoreIterations } from '../support/iterations.ts';
-import { createSubject } from './lsm/lsm-subject.ts';
+import { createEngineUnderTest } from './lsm/lsm-engine-under-test.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 
 useMoreIterations();
 
-describeVersionEngine('LsmEngine with a background compactor', (random) => createSubject(random, true), {
+describeVersionEngine('LsmEngine with a background compactor', (random) => createEngineUnderTest(random, true), {
   sequences: 60,
   steps: 300,
 });
-checkpointStoreConformance('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));
-checkpointStoreConformance(
+describeCheckpointStore('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));
+describeCheckpointStore(
   'LsmStore',
   (fs, directory, random) =>
     new LsmStore({ fs, directory, options: randomOptions(random), manifestEditBytesMax: 1500 }),

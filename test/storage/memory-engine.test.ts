@@ -10,23 +10,23 @@ import type { Version } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import {
-  type EngineSubject,
+  type EngineUnderTest,
   FullHistoryEngine,
-  NOW,
+  LATEST_REVISION,
   VersionWriter,
   collectResults,
   describeVersion,
-  finishWork,
+  finishBackgroundWork,
 } from '../support/version-model.ts';
 import { LONG } from '../support/long.ts';
 
-function createSubject(): EngineSubject {
+function createEngineUnderTest(): EngineUnderTest {
   const engine = new MemoryEngine();
   return { engine, doBackgroundWork: () => {}, close: () => engine.clear() };
 }
 
-/** Creates a subject that occasionally reloads the engine from its own content, which must not change any read result. */
-function createReloadingSubject(random: Random): EngineSubject {
+/** Creates an engine that is occasionally reloaded from its own versions. Reloading must not change any read result. */
+function createReloadingEngineUnderTest(random: Random): EngineUnderTest {
   const engine = new MemoryEngine();
   let compactedRevision = 0;
   let iteratorCount = 0;
@@ -60,10 +60,10 @@ function createReloadingSubject(random: Random): EngineSubject {
   };
 }
 
-describeVersionEngine('MemoryEngine', createSubject, { sequences: 200, steps: 400 });
-describeEngineEquivalence('MemoryEngine and one that is reloaded', {
-  a: createSubject,
-  b: createReloadingSubject,
+describeVersionEngine('MemoryEngine', createEngineUnderTest, { sequences: 200, steps: 400 });
+describeEngineEquivalence('MemoryEngine and a MemoryEngine that is occasionally reloaded', {
+  a: createEngineUnderTest,
+  b: createReloadingEngineUnderTest,
 });
 
 /** Creates an engine with random versions, and a model with the same versions. */
@@ -94,13 +94,13 @@ function listRetained(model: FullHistoryEngine, compactedRevision: number): read
  */
 function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
   const retained: Version[] = [];
-  let successor: Version | undefined;
-  for (const version of model.changes(ALL_KEYS, 0, NOW)) {
-    if (successor?.key !== version.key) successor = undefined;
-    const isSuperseded = successor !== undefined && successor.revision <= compactedRevision;
-    if (!isSuperseded && (successor !== undefined || version.revision > compactedRevision || version.version > 0))
+  let newerVersion: Version | undefined;
+  for (const version of model.changes(ALL_KEYS, 0, LATEST_REVISION)) {
+    if (newerVersion?.key !== version.key) newerVersion = undefined;
+    const isSuperseded = newerVersion !== undefined && newerVersion.revision <= compactedRevision;
+    if (!isSuperseded && (newerVersion !== undefined || version.revision > compactedRevision || version.version > 0))
       retained.push(version);
-    successor = version;
+    newerVersion = version;
   }
   return retained;
 }
@@ -118,18 +118,20 @@ describe('MemoryEngine', () => {
     ])
       expect(() => engine.put({ ...version, ...overrides })).toThrow(/Revision|revision order/);
     expect(() => engine.put({ ...version, sub: 4 })).toThrow('changes a key at most once');
-    expect(engine.get('y', NOW)).toBeUndefined();
+    expect(engine.get('y', LATEST_REVISION)).toBeUndefined();
   });
 
-  test('doBackgroundWork() drops exactly the versions that compact() allows, and the statistics count the remaining ones', () => {
+  test('doBackgroundWork() drops exactly the versions that compact() has made obsolete, and the statistics count the remaining ones', () => {
     for (const compactedRevision of [0, 1, 100, 777, 2000]) {
       const { engine, model } = createFilledEngine('drop', 2000);
       engine.compact(compactedRevision);
       engine.compact(0);
-      finishWork(engine);
+      finishBackgroundWork(engine);
       const retained = listRetainedWithTombstones(model, compactedRevision);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(retained.map(describeVersion));
-      const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
+      expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
+        retained.map(describeVersion),
+      );
+      const bytes = [...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
       );
@@ -144,23 +146,23 @@ describe('MemoryEngine', () => {
       writer.nextRevision();
       writer.put(i % 3 === 0 ? 'hot' : String(i % 1000), encodeUtf8('x'));
     }
-    engine.compact(NOW);
+    engine.compact(LATEST_REVISION);
     expect(engine.stats).toMatchObject({ versions: 20_000 });
     const versionsBefore = engine.versionCount;
     expect(engine.doBackgroundWork()).toBe(true);
     expect(versionsBefore - engine.versionCount).toBeLessThan(2000);
-    expect(finishWork(engine)).toBeGreaterThan(15);
+    expect(finishBackgroundWork(engine)).toBeGreaterThan(15);
     // About one version remains for each of the 1,001 keys.
     expect(engine.versionCount).toBeLessThan(1100);
     expect(engine.doBackgroundWork()).toBe(false);
   });
 
-  test('an open iterator keeps its versions from being dropped, but only until it ends', () => {
+  test('the versions that an open iterator needs are not dropped until the iterator is closed', () => {
     const { engine, model } = createFilledEngine('held', 1000);
     const scan = engine.scan(ALL_KEYS, 400);
     scan.next();
     engine.compact(900);
-    finishWork(engine);
+    finishBackgroundWork(engine);
     expect(engine.versionCount).toBe(listRetainedWithTombstones(model, 400).length);
     scan.return?.();
     expect(engine.doBackgroundWork()).toBe(false);
@@ -174,13 +176,15 @@ describe('MemoryEngine', () => {
       writer.nextRevision();
       writer.delete(String(key));
     }
-    engine.compact(NOW);
-    finishWork(engine);
+    engine.compact(LATEST_REVISION);
+    finishBackgroundWork(engine);
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
-    expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
+    expect([...engine.changes(ALL_KEYS, 0, LATEST_REVISION)]).toEqual([]);
     writer.nextRevision();
     writer.put('5', encodeUtf8('new'));
-    expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([describeVersion(model.get('5', NOW))]);
+    expect([...engine.scan(ALL_KEYS, LATEST_REVISION)].map(describeVersion)).toEqual([
+      describeVersion(model.get('5', LATEST_REVISION)),
+    ]);
   });
 
   test(
@@ -216,7 +220,7 @@ describe('MemoryEngine', () => {
     expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
-  test('freeze() yields empty batches while it skips many versions', () => {
+  test('freeze() yields empty batches while it skips versions that were added after the call', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     const frozen = engine.freeze();
@@ -228,28 +232,30 @@ describe('MemoryEngine', () => {
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });
 
-  test('replace() loads the versions of another engine, and ends open iterators', () => {
+  test('replace() loads the versions of another engine, and closes open iterators', () => {
     const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
-    const openScan = copy.scan(ALL_KEYS, NOW);
-    copy.replace(engine.changes(ALL_KEYS, 0, NOW));
+    const openScan = copy.scan(ALL_KEYS, LATEST_REVISION);
+    copy.replace(engine.changes(ALL_KEYS, 0, LATEST_REVISION));
     expect(openScan.next().done).toBe(true);
     expect(collectResults(copy)).toEqual(collectResults(model));
     expect(copy.stats).toEqual(engine.stats);
     expect(() => copy.put(model.versions.at(-1) ?? expect.fail())).toThrow('in revision order');
     copy.compact(600);
-    finishWork(copy);
-    expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
+    finishBackgroundWork(copy);
+    expect(Array.from(copy.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
       listRetainedWithTombstones(model, 600).map(describeVersion),
     );
-    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow('newest version first');
+    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].toReversed())).toThrow(
+      'newest version first',
+    );
   });
 
   test('frees the memory of dropped versions', LONG, () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('There is no collector');
+    if (typeof collectGarbage !== 'function') throw new Error('gc() is not exposed');
     const measureUsedMb = (): number => {
       collectGarbage();
       const { heapUsed, external } = process.memoryUsage();
@@ -262,14 +268,14 @@ describe('MemoryEngine', () => {
       engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
     }
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
-    const fullMb = measureUsedMb();
+    const usedMbBeforeCompaction = measureUsedMb();
     engine.compact(100);
-    finishWork(engine);
-    expect(fullMb - measureUsedMb()).toBeGreaterThan(90);
+    finishBackgroundWork(engine);
+    expect(usedMbBeforeCompaction - measureUsedMb()).toBeGreaterThan(90);
     expect(engine.versionCount).toBe(1);
   });
 
-  test('findCompactionRevision() returns the revision whose compaction keeps the history within the limit', () => {
+  test('findCompactionRevision() returns the revision to compact to, so that the history fits the given number of bytes', () => {
     const engine = new MemoryEngine();
     const put = (revision: number, bytes: number): void => {
       const value = 'x'.repeat(bytes);
@@ -279,7 +285,7 @@ describe('MemoryEngine', () => {
     expect(engine.findCompactionRevision(2_000_000)).toBe(0);
     const revision = engine.findCompactionRevision(450_000);
     engine.compact(revision);
-    finishWork(engine);
+    finishBackgroundWork(engine);
     // The current version and the four before it remain.
     expect([revision, engine.versionCount]).toEqual([2996, 5]);
     expect(engine.findCompactionRevision(450_000)).toBe(0);

@@ -1,12 +1,12 @@
-/** Tests that the overlay behaves like any other file system, and never changes its base. */
+/** Tests that `OverlayFileSystem` behaves like any other file system, and never changes the base file system underneath it. */
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { OverlayFileSystem } from '../../src/storage/overlay.ts';
-import { fileSystemConformance } from '../conformance/file-system.ts';
+import { describeFileSystem } from '../conformance/file-system.ts';
 
-fileSystemConformance('OverlayFileSystem', () => {
+describeFileSystem('OverlayFileSystem', () => {
   const base = new CrashFileSystem();
   base.makeDirectory('/disk/root');
   base.makeDirectory('/share/data');

@@ -9,7 +9,7 @@ import {
   HistoryReader,
   type Operation,
 } from '../../sim/linearizability/history.ts';
-import { checkHistory, STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
+import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -31,13 +31,13 @@ export const command: CliCommand = {
     'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
   ],
   options: {
-    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
+    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
     '--json': 'Print one JSON document',
   },
   examples: {
     'oxide-kv check history.jsonl': 'Explain a violation, if there is one',
-    'oxide-kv check history.jsonl --json | jq .reason': 'For a script',
-    'oxide-kv check - --budget-ms 60000 < history.jsonl': 'For at most a minute',
+    'oxide-kv check history.jsonl --json | jq .reason': 'Read the result in a script',
+    'oxide-kv check - --budget-ms 60000 < history.jsonl': 'Check standard input, and give up after a minute',
   },
   async run(args, context) {
     const budgetMs = args.integer('budget-ms', { min: 1, max: 86_400_000 }, undefined);
@@ -48,7 +48,7 @@ export const command: CliCommand = {
     });
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
     const result = checkHistory(history, {
-      stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
+      stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
       shouldStop: () => performance.now() > deadlineMs,
       onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
     });
@@ -139,7 +139,9 @@ function formatResult(result: CheckResult, history: readonly Operation[]): reado
 function formatOutcomes(history: readonly Operation[]): string {
   const unknownCount = history.filter(({ outcome }) => outcome === 'unknown').length;
   const failedCount = history.filter(({ outcome }) => outcome === 'fail').length;
-  return unknownCount + failedCount === 0 ? '' : `, of which ${failedCount} failed and ${unknownCount} are unknown`;
+  return unknownCount + failedCount === 0
+    ? ''
+    : `, of which ${failedCount} failed and ${unknownCount} had an unknown outcome`;
 }
 
 function formatKeys(keys: readonly string[]): string {

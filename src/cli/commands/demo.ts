@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import type { ShownCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { CLIENT_PORT_OPTION, parseClientPort } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
@@ -36,7 +36,7 @@ export const command: CliCommand = {
     'Starts a real cluster and shows it in a dashboard. Each node runs in its own worker thread and has its own data directory. Use the keys at the bottom of the screen to crash, freeze, isolate and restart nodes, and watch how Raft recovers. Press t for a guided tour, ? for all keys, and q to quit.',
     'Every node has a client port (9001 and up), so "oxide-kv set", etcdctl and nc work from another terminal. The data is deleted at the end unless you give --data.',
     'With --simulated, the same node code runs on one thread in virtual time, which you can pause, step and rewind. The same seed and the same actions give the same run. While time is paused, other programs get the error "paused".',
-    'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. They are the commands of the ":" prompt, one on each line, such as "crash n1", "set x 1", "run until leader" and "expect x = 1 on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
+    'With --script, a simulated cluster runs the commands in a file at full speed, without a dashboard. Each line holds one command of the ":" prompt of the dashboard, such as "crash n1", "set x 1", "run until leader" and "expect x = 1 on n2". A write completes only when a later line advances time. The exit code is 0 if every expectation held, 1 if one did not, and 64 for an invalid line.',
     'For the tour and the levels in a web browser, run "oxide-kv learn".',
     'Without a terminal, or with --plain, the demo prints one line for each event until you press Ctrl-C.',
   ],
@@ -59,7 +59,7 @@ export const command: CliCommand = {
     'oxide-kv demo --simulated --seed 7': 'A run that you can pause, rewind and repeat',
     'oxide-kv demo --script lesson.txt': 'Run commands and check expectations, for a test',
     'oxide-kv demo --plain': 'Print events as lines, for a log',
-    'oxide-kv demo --screen-reader': 'Hear events as sentences, and type commands',
+    'oxide-kv demo --screen-reader': 'Print events as sentences for a screen reader, and type commands',
   },
   async run(args, context) {
     checkOptionConflicts(args);
@@ -69,7 +69,7 @@ export const command: CliCommand = {
     const options = readOptions(args, nodes === existingCount ? undefined : nodes);
     const scriptPath = args.text('script');
     if (scriptPath !== undefined) return await runScriptFile(scriptPath, options, args.has('json'), context);
-    const start = (): Promise<ShownCluster> =>
+    const start = (): Promise<InteractiveCluster> =>
       args.has('simulated') ? startRunningSimulation(options) : startRealCluster(options, args.has('slow'));
     return await showCluster({ output, start }, context);
   },
@@ -88,9 +88,9 @@ function checkOptionConflicts(args: Args): void {
 /** Returns the number of nodes in a data directory, or undefined if the directory does not hold a cluster yet. */
 async function countExistingNodes(dataDir: string | undefined): Promise<number | undefined> {
   if (dataDir === undefined) return undefined;
-  const { ClusterIdentity } = await import('../../cluster/identity.ts');
+  const { ClusterMetadata } = await import('../../cluster/cluster-metadata.ts');
   const { NodeFileSystem } = await import('../../storage/fs.ts');
-  return ClusterIdentity.readHighestId(new NodeFileSystem(), resolve(dataDir));
+  return ClusterMetadata.readHighestId(new NodeFileSystem(), resolve(dataDir));
 }
 
 function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
@@ -112,13 +112,13 @@ async function runScriptFile(
 ): Promise<number> {
   const { readScript, playScript } = await import('../script-run.ts');
   const script = await readScript(path, context);
-  const start = (): Promise<ShownCluster> => startPausedSimulation({ ...options, clientPorts: false });
+  const start = (): Promise<InteractiveCluster> => startPausedSimulation({ ...options, clientPorts: false });
   return await runUntilStopped(start, context, (cluster, stopped) =>
     playScript({ script, cluster, stopped, isJson, context }),
   );
 }
 
-async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promise<ShownCluster> {
+async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promise<InteractiveCluster> {
   if (isSlow) {
     const { startSlowCluster } = await import('../../demo/tui/slow-cluster.ts');
     return await startSlowCluster(options);
@@ -128,7 +128,7 @@ async function startRealCluster(options: ClusterOptions, isSlow: boolean): Promi
 }
 
 /** Starts a simulated cluster whose time is paused. */
-async function startPausedSimulation(options: ClusterOptions): Promise<ShownCluster> {
+async function startPausedSimulation(options: ClusterOptions): Promise<InteractiveCluster> {
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   return await VirtualCluster.start({
@@ -139,7 +139,7 @@ async function startPausedSimulation(options: ClusterOptions): Promise<ShownClus
 }
 
 /** Starts a simulated cluster whose time runs at the speed of real time. */
-async function startRunningSimulation(options: ClusterOptions): Promise<ShownCluster> {
+async function startRunningSimulation(options: ClusterOptions): Promise<InteractiveCluster> {
   const cluster = await startPausedSimulation(options);
   cluster.time?.control('run');
   return cluster;

@@ -51,7 +51,7 @@ export function* inspectLog(
     }
     const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
-    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.faults) {
+    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.problems) {
       findings.add(
         `wal/${formatSegmentName(segment)}`,
         isNewerFormat ? 'unreadable' : 'damaged',
@@ -64,19 +64,19 @@ export function* inspectLog(
       bytes: parsedSegment.bytes,
       records: parsedSegment.records.length,
       entries: entries.length,
-      ...findRange(entries),
+      ...computeEntryRange(entries),
       tornBytes: parsedSegment.isTorn ? parsedSegment.bytes - parsedSegment.end : 0,
     });
     // If the segment is damaged, `records` holds only the records before the damage.
     for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
-    if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
+    if (parsedSegment.problems.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
   const { hardState, entries } = readState.replay;
   const report = {
     segments: readState.segments,
     hardState: readState.hasRecords ? hardState : undefined,
-    ...findRange(entries),
+    ...computeEntryRange(entries),
   };
   return { report, replay: readState.replay };
 }
@@ -93,11 +93,14 @@ function replayAndCheck(readState: ReadState, file: string, record: WalRecord, f
 
 function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
   const record = decodeLogRecord(type, payload);
-  return typeof record === 'string' || record.kind === 'restart' ? [] : (record.entries ?? []);
+  return typeof record === 'string' || record.kind === 'base' ? [] : (record.entries ?? []);
 }
 
-/** Returns the range of indexes and terms. An index may occur twice, since a new leader replaces uncommitted entries. */
-function findRange(entries: readonly Entry[]): EntryRange {
+/**
+ * Returns the range of indexes and terms. The indexes need not be ascending, because a new leader may replace uncommitted
+ * entries.
+ */
+function computeEntryRange(entries: readonly Entry[]): EntryRange {
   const [first] = entries;
   return {
     firstIndex: entries.reduce((lowest, { index }) => Math.min(lowest, index), first?.index ?? 0),

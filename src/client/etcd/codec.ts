@@ -17,14 +17,14 @@ import {
   type TxnStep,
   type TxnStepResult,
   NEWEST_REVISION_QUERY,
-  compareValue,
+  createValueCompare,
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type KeyRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import * as m from '../../net/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
@@ -33,12 +33,17 @@ import type { NodeResponse } from '../transport.ts';
 /** A unary call of etcd's API, with the decoder of its response. */
 export interface Call<T> {
   readonly path: string;
+  /** Encodes the request, and leaves `reservedBytes` free at the start for gRPC's length prefix. */
   readonly encodeRequest: (reservedBytes: number) => Uint8Array;
   readonly decodeResponse: (bytes: Uint8Array) => T;
 }
 
-function defineMethod<Q, A>(path: string, request: ProtobufCodec<Q>, response: ProtobufCodec<A>) {
-  return <T>(value: Sparse<Q>, convertResponse: (response: A) => T): Call<T> => ({
+function defineMethod<TRequest, TResponse>(
+  path: string,
+  request: ProtobufCodec<TRequest>,
+  response: ProtobufCodec<TResponse>,
+) {
+  return <T>(value: DeepPartial<TRequest>, convertResponse: (response: TResponse) => T): Call<T> => ({
     path: `/etcdserverpb.${path}`,
     encodeRequest: (reservedBytes) => request.encode(value, reservedBytes),
     decodeResponse: (bytes) => convertResponse(response.decode(bytes)),
@@ -72,7 +77,7 @@ export function buildAuthenticateCall(name: string, password: string): Call<stri
 export function decodeWriteOperation({ command }: WriteRequest): Operation {
   const decoded = decodeCommand(command);
   if (decoded.kind === 'operation') return decoded.operation;
-  throw new OxideError('bad_request', 'An etcd has no sessions');
+  throw new OxideError('bad_request', 'etcd does not support client sessions');
 }
 
 function createWriteResponse(result: OperationResult): NodeResponse {
@@ -110,9 +115,11 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
 }
 
 /**
- * Builds the call for a query. A query for the current revision is sent as an empty transaction, because the user may lack the
- * permission to read any given key. A member may respond to an empty transaction while it lags a little, so a watch that starts
- * at that revision may report some changes from just before it began.
+ * Builds the call for a query.
+ *
+ * A query for the current revision is sent as an empty transaction, which needs no permission on any key. A member that lags
+ * behind may return a slightly old revision for it. A watch that starts at that revision may therefore report a few changes that
+ * were made just before the watch began.
  *
  * @param keysMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd
@@ -165,7 +172,7 @@ export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<
 }
 
 function rejectUnsupported(kind: Operation['kind'] | Query['kind']): never {
-  throw new OxideError('bad_request', `This client cannot send "${kind}" to an etcd: use etcdctl`);
+  throw new OxideError('bad_request', `This client cannot send "${kind}" to etcd: use etcdctl`);
 }
 
 function buildPageQuery({ range, revision, limit }: PageQuery, keysMax: number): RangeQuery {
@@ -217,7 +224,7 @@ const SORT_TARGETS = {
 } as const;
 const COMPARE_RESULTS = { equal: 'EQUAL', greater: 'GREATER', less: 'LESS', notEqual: 'NOT_EQUAL' } as const;
 
-function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMessage> {
+function encodeTxn({ compares, success, failure }: Txn): DeepPartial<m.TxnRequestMessage> {
   return {
     compare: compares.map(encodeCompare),
     success: success.map(encodeTxnStep),
@@ -225,7 +232,7 @@ function encodeTxn({ compares, success, failure }: Txn): Sparse<m.TxnRequestMess
   };
 }
 
-function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
+function encodeTxnStep(step: TxnStep): DeepPartial<m.RequestOpMessage> {
   switch (step.kind) {
     case 'range':
       return {
@@ -246,7 +253,7 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
     case 'put': {
       const { onlyIf, ...put } = step;
       if (onlyIf !== undefined)
-        return { request_txn: encodeTxn(createTxn([compareValue(step.key, onlyIf.value)], [put])) };
+        return { request_txn: encodeTxn(createTxn([createValueCompare(step.key, onlyIf.value)], [put])) };
       const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
       const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
       return { request_put: { key, value, lease, ...flags } };
@@ -260,7 +267,7 @@ function encodeTxnStep(step: TxnStep): Sparse<m.RequestOpMessage> {
   }
 }
 
-function encodeCompare(compare: Compare): Sparse<TypeOf<typeof m.Compare>> {
+function encodeCompare(compare: Compare): DeepPartial<TypeOf<typeof m.Compare>> {
   const commonFields = { ...encodeKeyRange(compare.range), result: COMPARE_RESULTS[compare.result] };
   switch (compare.kind) {
     case 'version':

@@ -1,14 +1,14 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
 import type { RejectionReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
-import { CODES, REJECTIONS } from '../../net/etcd-errors.ts';
+import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
 const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
-  Object.keys(REJECTIONS)
-    .filter((name): name is RejectionReason => name in REJECTIONS)
-    .map((reason) => [REJECTIONS[reason].message, reason]),
+  Object.keys(ETCD_ERROR_BY_REASON)
+    .filter((name): name is RejectionReason => name in ETCD_ERROR_BY_REASON)
+    .map((reason) => [ETCD_ERROR_BY_REASON[reason].message, reason]),
 );
 
 interface KnownError {
@@ -17,19 +17,25 @@ interface KnownError {
   readonly remedy?: string;
 }
 
-/** The errors whose message is more specific than their gRPC code. A call that fails with one of them had no effect. */
+/**
+ * The errors that are recognized by their message, because their gRPC code is too general. A call that fails with one of them had
+ * no effect.
+ */
 const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
-  ['no leader', { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' }],
+  [
+    'no leader',
+    { code: 'unavailable', remedy: 'The etcd cluster has no leader: a majority of its members must be running' },
+  ],
   ['raft proposal dropped', { code: 'unavailable' }],
   ['too many requests', { code: 'overloaded' }],
   ['invalid auth token', { code: 'unavailable' }],
   ['request is too large', { code: 'too_large' }],
-  ['key is not provided', { code: 'bad_request', remedy: 'An etcd has no empty key' }],
+  ['key is not provided', { code: 'bad_request', remedy: 'etcd does not allow an empty key' }],
   [
     'mvcc: database space exceeded',
     {
       code: 'storage_full',
-      remedy: 'The etcd has reached its quota: compact and defragment it, then run "etcdctl alarm disarm"',
+      remedy: 'etcd has reached its storage quota: compact and defragment it, then run "etcdctl alarm disarm"',
     },
   ],
   [
@@ -52,12 +58,12 @@ const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
 /** The gRPC codes that mean that a call had no effect, and that a retry would fail too. */
 const PERMANENT_CODES: ReadonlySet<number> = new Set(
   [
-    CODES.invalidArgument,
-    CODES.notFound,
-    CODES.permissionDenied,
-    CODES.failedPrecondition,
-    CODES.outOfRange,
-    CODES.unimplemented,
+    STATUS_CODES.invalidArgument,
+    STATUS_CODES.notFound,
+    STATUS_CODES.permissionDenied,
+    STATUS_CODES.failedPrecondition,
+    STATUS_CODES.outOfRange,
+    STATUS_CODES.unimplemented,
   ].map(({ grpc }) => grpc),
 );
 
@@ -72,11 +78,11 @@ export function translateFailure({ code, message }: CallFailure, isRead: boolean
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
-export function needsToken({ message }: CallFailure): boolean {
+export function needsNewToken({ message }: CallFailure): boolean {
   return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(message);
 }
 
 /** Whether etcd has rejected the user name or password. */
 export function isLoginRejected({ code, message }: CallFailure): boolean {
-  return code === CODES.invalidArgument.grpc && message.includes('authentication failed');
+  return code === STATUS_CODES.invalidArgument.grpc && message.includes('authentication failed');
 }

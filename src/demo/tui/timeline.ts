@@ -1,11 +1,11 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
-import type { ShownView } from '../../sim/time-travel/view.ts';
-import type { EventLine } from './snapshot.ts';
+import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
+import type { EventLine } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
-/** A snapshot has at most this many events, which is more than a screen shows. */
+/** `listEvents` returns at most this many events, which is more than fit on a screen. */
 const EVENTS_SHOWN_MAX = 100;
 
 /** A simulated cluster can be rewound, so each query takes the time that is currently shown. */
@@ -23,7 +23,7 @@ export class Timeline {
     this.#events = events.toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }
 
-  addView({ atMs, nodes, time }: ShownView): void {
+  addView({ atMs, nodes, time }: ClusterViewWithTime): void {
     if (time?.isPast === true) return;
     const second = Math.floor(atMs / 1000);
     const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);
@@ -34,7 +34,7 @@ export class Timeline {
     }
   }
 
-  /** Forgets what happened after `atMs`, because the run has branched off there. */
+  /** Discards the events and revisions after `atMs`, because the simulated run continues from that moment. */
   rewind(atMs: number): void {
     this.#events = this.#events.filter((event) => event.atMs <= atMs);
     for (const second of this.#revisionBySecond.keys()) if (second > atMs / 1000) this.#revisionBySecond.delete(second);
@@ -44,7 +44,9 @@ export class Timeline {
     return this.#events.filter(({ atMs }) => atMs <= untilMs).slice(-EVENTS_SHOWN_MAX);
   }
 
-  /** Returns the number of writes in each complete second. Where views are missing, the writes are spread evenly over the gap. */
+  /**
+   * Returns the number of writes in each complete second. If some seconds have no sample, the writes are spread evenly over them.
+   */
   listThroughput(untilMs: number): readonly number[] {
     const samples = [...this.#revisionBySecond].filter(([second]) => second < Math.floor(untilMs / 1000));
     return samples.flatMap(([second, revision], position) => {

@@ -1,8 +1,17 @@
-/** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
-import { KEY_LEASE_IDS_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+/**
+ * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with keys and
+ * leases themselves.
+ */
+import {
+  REGULAR_LEASE_ID_MIN,
+  createDelete,
+  createLockTokenCompare,
+  createPut,
+  createTxn,
+} from '../../kv/operation.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
-import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
+import { EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import { NO_KEY, toLockServiceError } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { Observer, createLeaderQuery } from './observer.ts';
@@ -13,17 +22,17 @@ const NO_LEADER_KEY = new EtcdError('unknown', '"leader" field must be provided'
 const NOT_LEADER = new EtcdError('unknown', 'election: not leader');
 const NO_ELECTED_LEADER = new EtcdError('unknown', 'election: no leader');
 
-/** Defines a method that responds when its client reaches the front of a queue. */
+/** Defines a method that waits in the queue of a lock or an election, and responds when its client is first in that queue. */
 function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], Res>(
   request: Codec<Req>,
   response: Codec<Res>,
-  buildResponse: (context: Context, entry: QueueEntry, revision: number) => Sparse<Res>,
+  buildResponse: (context: Context, entry: QueueEntry, revision: number) => DeepPartial<Res>,
 ): Method<Req, Res> {
   return {
     request,
     response,
     isStream: false,
-    mayWait: true,
+    mayBlockIndefinitely: true,
     open: (context, output) =>
       new QueueWaiter(context, output, (entry, revision) => respond(output, buildResponse(context, entry, revision))),
   };
@@ -45,17 +54,21 @@ export const Lock = {
 /** Implements the service `v3electionpb.Election`. */
 export const Election = {
   Campaign: defineQueuedMethod(m.CampaignRequest, m.CampaignResponse, (context, entry) => {
-    const { name, key, lease, createRevision: rev, enteredRevision } = entry;
-    return { header: context.createHeader(enteredRevision), leader: { name, key, rev, lease } };
+    const { name, key, lease, createRevision: rev, enqueueRevision } = entry;
+    return { header: context.createHeader(enqueueRevision), leader: { name, key, rev, lease } };
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    if (lease < KEY_LEASE_IDS_END) throw toLockServiceError(REJECTIONS.leaseNotFound);
+    if (lease < REGULAR_LEASE_ID_MIN) throw toLockServiceError(ETCD_ERROR_BY_REASON.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
-    context.write(createTxn([compareLockToken(key, rev)], [put]), wrapLockCaller(output), ({ revision, succeeded }) => {
-      if (succeeded) respond(output, { header: context.createHeader(revision) });
-      else output.fail(NOT_LEADER);
-    });
+    context.write(
+      createTxn([createLockTokenCompare(key, rev)], [put]),
+      wrapLockCaller(output),
+      ({ revision, succeeded }) => {
+        if (succeeded) respond(output, { header: context.createHeader(revision) });
+        else output.fail(NOT_LEADER);
+      },
+    );
   }),
   Leader: unary(m.LeaderRequest, m.LeaderResponse, (context, { name }, output) =>
     context.read(
@@ -78,7 +91,7 @@ export const Election = {
   Resign: unary(m.ResignRequest, m.HeaderOnly, (context, { leader }, output) => {
     const { key, rev } = requireLeader(leader);
     context.write(
-      createTxn([compareLockToken(key, rev)], [createDelete(key)]),
+      createTxn([createLockTokenCompare(key, rev)], [createDelete(key)]),
       wrapLockCaller(output),
       ({ revision }) => respond(output, { header: context.createHeader(revision) }),
     );

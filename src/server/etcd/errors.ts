@@ -1,28 +1,30 @@
 /** The errors of etcd's API. Clients compare both the gRPC code and the text, so both must match etcd's. */
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { CODES, EtcdError } from '../../net/etcd-errors.ts';
+import { STATUS_CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
 import { NO_LEADER as NO_LEADER_REPLY, TIMED_OUT } from '../../net/request-kinds.ts';
 
 /** How a call ended. `canceled` means that the client disconnected. */
-export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
+export type CallOutcome = 'ok' | 'canceled' | keyof typeof STATUS_CODES;
 
 export const CALL_OUTCOMES: readonly CallOutcome[] = [
   'ok',
   'canceled',
-  ...Object.keys(CODES).filter((name): name is keyof typeof CODES => name in CODES),
+  ...Object.keys(STATUS_CODES).filter((name): name is keyof typeof STATUS_CODES => name in STATUS_CODES),
 ];
 
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
-/** The node has lost contact with its cluster. Clients fail over to another node, which they would not do after "no leader". */
+/**
+ * The node has lost contact with its cluster. This error makes clients fail over to another node, whereas "no leader" does not.
+ */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
 /** The request has certainly had no effect, so the client may retry it. */
 export const TOO_MANY_REQUESTS: EtcdError = new EtcdError('resourceExhausted', 'etcdserver: too many requests');
 
 /** Replaces {@link TOO_MANY_REQUESTS} when all clients together have reached the memory limit. */
-export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
+export const MEMORY_BUDGET_FULL: EtcdError = new EtcdError(
   'resourceExhausted',
   'etcdserver: too many requests of all clients',
   503,
@@ -38,7 +40,7 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
   'etcdserver: authentication is not enabled',
 );
 /** The store's reply does not match the request. */
-export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
+export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected reply from the store');
 
 /**
  * Converts an error to the one that etcd's lock and election services would return. In etcd, those services are themselves
@@ -46,7 +48,7 @@ export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver:
  * code only if a retry may succeed, either later or on another node.
  */
 export function toLockServiceError(error: EtcdError): EtcdError {
-  const isPermanent = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
+  const isPermanent = STATUS_CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
   return isPermanent ? new EtcdError('unknown', error.message) : error;
 }
 
@@ -56,7 +58,10 @@ export function toLockServiceError(error: EtcdError): EtcdError {
  */
 const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
 
-/** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */
+/**
+ * Converts a node's error to etcd's. Clients retry a read that fails with `unavailable`. They do not retry a write, because it
+ * may have taken effect.
+ */
 export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':

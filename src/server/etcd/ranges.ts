@@ -1,12 +1,12 @@
 /**
- * Reads ranges of any length. One result of the store must fit into one frame between nodes, so a longer list is read in pages at
- * one revision. The next page is read when the client has consumed the previous one, so any list needs only the memory of one
- * page.
+ * Reads ranges of any length. A query result must fit into one frame between nodes, so a larger range is read in pages, all at
+ * the same revision. The next page is read only after the client has consumed the previous one, so only one page is in memory at
+ * a time.
  */
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
-import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
+import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
-import { REJECTIONS } from '../../net/etcd-errors.ts';
+import { ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { RangeResponse } from '../../net/etcd-messages.ts';
 import { toEtcdKeyValue } from './operations.ts';
 
@@ -25,7 +25,8 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     timeoutMs: output.timeoutMs,
     admission: output.admission,
     fail(error) {
-      if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query)) readInPages(context, query, isLocal, output);
+      if (error === ETCD_ERROR_BY_REASON.rangeTooLarge && isInKeyOrder(query))
+        readInPages(context, query, isLocal, output);
       else output.fail(error);
     },
   };
@@ -45,7 +46,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
     const revision = query.revision > 0 ? query.revision : newestRevision;
     const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
     const firstPart = { header: context.createHeader(newestRevision), count, more: keyCount < count };
-    const readParts = (onPart: (part: Sparse<Response>) => void, onDone: () => void): void => {
+    const readParts = (onPart: (part: DeepPartial<Response>) => void, onDone: () => void): void => {
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
         const limit = Math.min(keysLeft, PAGE_KEYS_MAX);

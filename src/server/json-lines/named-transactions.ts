@@ -1,15 +1,15 @@
 /**
- * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and records it for a day under the key
- * `\0tx\0NAME`. So a retry with the same name gets the same response and changes nothing, and a transaction that was aborted
- * first can never commit.
+ * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and stores the decision (committed or
+ * aborted) for a day under the key `\0tx\0NAME`. A retry with the same name therefore gets the same response and changes nothing.
+ * A name that `DecideTx` has aborted cannot be committed later.
  */
 import { toLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
 import {
   type DeleteRange,
   type Put,
-  compareValue,
-  encodeKeyLeaseTtl,
+  createValueCompare,
+  encodeSingleKeyLeaseTtl,
   createPut,
   createRangeQuery,
 } from '../../kv/operation.ts';
@@ -32,10 +32,10 @@ function createDecisionRequest(
   buildResponse: (recorded: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeKeyLeaseTtl(RECORD_TTL_MS))];
+  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeSingleKeyLeaseTtl(RECORD_TTL_MS))];
   const txn = {
     kind: 'txn',
-    compares: [compareValue(key, undefined)],
+    compares: [createValueCompare(key, undefined)],
     success: [...writes, ...recordWrites],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;

@@ -1,5 +1,5 @@
 /** The storage of a simulated cluster's data, which is either memory or a real directory. The choice does not affect the run. */
-import { ClusterIdentity } from '../../cluster/identity.ts';
+import { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';
 import type { DiskMirror } from '../engine/sim-disk.ts';
@@ -11,8 +11,8 @@ export interface DataOptions {
 }
 
 export interface ClusterData {
-  readonly identity: ClusterIdentity;
-  /** The number of this run among all runs on this data, counted from 1. */
+  readonly identity: ClusterMetadata;
+  /** How many times a cluster has been started on this data, including the current run. */
   readonly runNumber: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
   getDiskMirror(id: number): DiskMirror | undefined;
@@ -22,15 +22,15 @@ export interface ClusterData {
   removeNode(id: number, keepData: boolean): void;
   /** Restores the data as it was at the beginning of the run. No node may be running. */
   restore(): void;
-  /** Keeps only these nodes, and locks their directories. */
+  /** Drops all other nodes from the cluster's list of nodes, and locks the directories of the given ones. */
   keepOnlyNodes(ids: readonly number[]): Promise<void>;
-  /** Releases the data. No node may write afterwards. */
+  /** Releases the locks on the data. No node may write afterwards. */
   close(): void;
 }
 
 /** Creates the data of a new cluster whose disks exist only in memory. */
 export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterData {
-  const identity = ClusterIdentity.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
+  const identity = ClusterMetadata.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
   return {
     identity,
     runNumber: identity.incrementRunCount(),

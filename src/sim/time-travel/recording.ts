@@ -7,7 +7,7 @@ import {
   type Codec,
   type Schema,
   createCodec,
-  flag,
+  bool,
   float,
   array,
   presenceFlag,
@@ -16,12 +16,12 @@ import {
   optional,
   struct,
   text,
-  variants,
+  taggedUnion,
   converted,
 } from '../../lib/codec/schema.ts';
 import { request } from '../../net/client-messages.ts';
-import { line, truncatedText } from '../../net/watch-codec.ts';
-import { NODES_MAX } from '../../net/faults.ts';
+import { shortText, truncatedText } from '../../net/watch-codec.ts';
+import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
 import { parseSelector, formatSelector } from '../engine/selectors.ts';
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { VirtualAction } from './api.ts';
@@ -30,7 +30,7 @@ import type { VirtualAction } from './api.ts';
 const ACTIONS_MAX = 100_000;
 /** The maximum total size of the recorded requests. */
 const BYTES_MAX = 32 * 1024 * 1024;
-const ACTIONS_PER_FRAME = 1000;
+const ACTIONS_PER_CHUNK = 1000;
 
 /** A position in a run, between two steps. */
 export interface Position {
@@ -60,14 +60,14 @@ const HASH_CHARS = 16;
 /** The start of a run. */
 export const START_POSITION: Position = { step: 0, atMs: 0, actionCount: 0, hash: '' };
 
-const node = natural(1, NODES_MAX);
-const nodes = array(node, NODES_MAX);
+const node = natural(1, LINK_NODE_ID_MAX);
+const nodes = array(node, LINK_NODE_ID_MAX);
 const faults: Schema<LinkFaults> = struct({
-  blocked: optional(flag),
+  blocked: optional(bool),
   loss: optional(float(0)),
   delayMs: optional(float(0)),
 });
-const anyAction: Schema<VirtualAction> = variants({
+const anyAction: Schema<VirtualAction> = taggedUnion({
   add: [1, { node }],
   remove: [2, { node }],
   start: [3, { node, bootMs: natural(0, BOOT_MS_MAX) }],
@@ -75,7 +75,7 @@ const anyAction: Schema<VirtualAction> = variants({
   wipe: [5, { node }],
   freeze: [6, { node }],
   thaw: [7, { node }],
-  partition: [8, { groups: array(nodes, NODES_MAX) }],
+  partition: [8, { groups: array(nodes, LINK_NODE_ID_MAX) }],
   isolate: [9, { node }],
   rejoin: [10, { node }],
   heal: [11, {}],
@@ -84,13 +84,13 @@ const anyAction: Schema<VirtualAction> = variants({
     13,
     {
       action: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
-      selector: converted(line, formatSelector, parseSelector),
+      selector: converted(shortText, formatSelector, parseSelector),
     },
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
   clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: truncatedText }],
-  request: [17, { node, id: natural(1), forward: flag, repeat: optional(presenceFlag), request }],
+  request: [17, { node, id: natural(1), forward: bool, repeat: optional(presenceFlag), request }],
   cutPower: [18, { node }],
   timeout: [19, { node }],
 });
@@ -139,8 +139,10 @@ function decodeActions(encodedActions: readonly EncodedAction[]): readonly Recor
 const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('actions', RECORDED_ACTIONS_SCHEMA);
 
 export class Recording {
-  /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
-  readonly #frames: Uint8Array[] = [];
+  /**
+   * Older actions are encoded in chunks of {@link ACTIONS_PER_CHUNK}, because they would take ten times the memory as objects.
+   */
+  readonly #encodedChunks: Uint8Array[] = [];
   #unencodedActions: RecordedAction[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
@@ -165,8 +167,8 @@ export class Recording {
     this.#unencodedActions.push(recorded);
     this.#requestBytes += bytes;
     if (action.kind === 'command') this.#commands.push({ position, text: action.text });
-    if (this.#unencodedActions.length < ACTIONS_PER_FRAME) return;
-    this.#frames.push(ACTIONS_CODEC.encode(this.#unencodedActions));
+    if (this.#unencodedActions.length < ACTIONS_PER_CHUNK) return;
+    this.#encodedChunks.push(ACTIONS_CODEC.encode(this.#unencodedActions));
     this.#unencodedActions = [];
   }
 
@@ -181,17 +183,17 @@ export class Recording {
         'too_large',
         `the recording is full: it ends after ${this.#recordedCount} actions, before that moment`,
       );
-    return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actionCount);
+    return [...this.#encodedChunks.flatMap(decodeChunk), ...this.#unencodedActions].slice(0, position.actionCount);
   }
 
   get #recordedCount(): number {
-    return this.#frames.length * ACTIONS_PER_FRAME + this.#unencodedActions.length;
+    return this.#encodedChunks.length * ACTIONS_PER_CHUNK + this.#unencodedActions.length;
   }
 }
 
-function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAction[] {
-  return ACTIONS_CODEC.decode(frame).map(({ position, action }) => ({
-    position: { ...position, actionCount: frameIndex * ACTIONS_PER_FRAME + position.actionCount },
+function decodeChunk(chunk: Uint8Array, chunkIndex: number): readonly RecordedAction[] {
+  return ACTIONS_CODEC.decode(chunk).map(({ position, action }) => ({
+    position: { ...position, actionCount: chunkIndex * ACTIONS_PER_CHUNK + position.actionCount },
     action,
   }));
 }

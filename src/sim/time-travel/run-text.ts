@@ -2,7 +2,7 @@
  * Encodes a run in virtual time as a short text that others can replay. The text holds the seed, the nodes and all external
  * input. It is untrusted, so decoding validates everything. The format is:
  *
- * okv1.<the run (lib/codec/schema.ts), deflated, in base64url>.<CRC-32 of these characters>
+ * okv1.<body>.<CRC-32 of the body>, where the body is the binary run (lib/codec/schema.ts), deflated and in base64url
  */
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
@@ -18,7 +18,7 @@ import {
   struct,
   optional,
 } from '../../lib/codec/schema.ts';
-import { line } from '../../net/watch-codec.ts';
+import { shortText } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { type RunSetup, EXTENSIONS } from './api.ts';
 import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA } from './recording.ts';
@@ -53,15 +53,15 @@ const SEED_MAX = 0xffff_ffff;
 const RUN_CODEC: Codec<SharedRun> = createCodec(
   'run',
   struct({
-    version: line,
+    version: shortText,
     seed: natural(0, SEED_MAX),
     nodes: natural(1, INITIAL_MEMBERS_MAX),
     timeoutOrder: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
     engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
     actions: RECORDED_ACTIONS_SCHEMA,
-    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: line }),
-    broken: optional(line),
+    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: shortText }),
+    broken: optional(shortText),
     singleEntries: optional(presenceFlag),
     omitsNoop: optional(presenceFlag),
     extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),

@@ -1,9 +1,9 @@
 /** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
-import { Members } from '../../cluster/members.ts';
+import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
-import { NODES_MAX } from '../../net/faults.ts';
+import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
 import type { VirtualAction } from './api.ts';
 import type { ClusterData } from './cluster-data.ts';
 import type { VirtualClients } from './virtual-clients.ts';
@@ -11,7 +11,7 @@ import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The directory and the client port of an added node must be ready within this much virtual time. */
+/** After a node is added, virtual time advances by at most this much until the node's directory and client port are ready. */
 const PREPARE_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
@@ -25,11 +25,11 @@ interface VirtualNodesOptions extends NodeContext {
 }
 
 export class VirtualNodes {
-  /** The client ports, once they are open. */
+  /** The servers that listen on the nodes' client ports. This is undefined until the ports are open. */
   servers: VirtualServers | undefined;
   readonly #options: VirtualNodesOptions;
   #nodes: readonly VirtualNode[];
-  #members: Members;
+  #members: MembershipManager;
 
   constructor(options: VirtualNodesOptions) {
     this.#options = options;
@@ -42,7 +42,7 @@ export class VirtualNodes {
   }
 
   /** The object that changes the membership of the current run. */
-  get members(): Members {
+  get members(): MembershipManager {
     return this.#members;
   }
 
@@ -84,17 +84,17 @@ export class VirtualNodes {
     await this.servers?.reconcile(ids);
   }
 
-  #createMembers(): Members {
+  #createMembers(): MembershipManager {
     const { clock, clients, getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
-    const ifSameRun = <T>(callback: () => T): T => {
+    const callInSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
       return callback();
     };
-    const members: Members = new Members({
-      startNode: () => ifSameRun(() => this.#startNode()),
-      discardNode: (id, keepData) => ifSameRun(() => this.#discardNode(id, keepData)),
-      createClient: (timeoutMs) => ifSameRun(() => clients.open({ timeoutMs }, true)),
+    const members: MembershipManager = new MembershipManager({
+      startNode: () => callInSameRun(() => this.#startNode()),
+      discardNode: (id, keepData) => callInSameRun(() => this.#discardNode(id, keepData)),
+      createClient: (timeoutMs) => callInSameRun(() => clients.open({ timeoutMs }, true)),
       getViewConfigIndex,
       clock,
       logAction,
@@ -105,7 +105,7 @@ export class VirtualNodes {
   /** Starts a node, which then waits to become a member. */
   async #startNode(): Promise<VirtualNode> {
     const { run, clock, data } = this.#options;
-    const id = data.identity.allocateId(NODES_MAX);
+    const id = data.identity.allocateId(LINK_NODE_ID_MAX);
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const startPromise = node.start();

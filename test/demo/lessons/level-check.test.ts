@@ -2,11 +2,11 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMiss } from '../../../src/demo/lessons/pauses.ts';
+import { findNearMissFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 const LEVEL_SOURCE = `# A new leader
 # cluster: 3 nodes, n1 n3 first
@@ -45,7 +45,7 @@ async function findProblems(text: string): Promise<readonly string[]> {
   return problems;
 }
 
-test('parses the extensions and the question of a level, and does not require a seed', () => {
+test('parses the Raft extensions and the quiz question of a level, and does not require a seed', () => {
   const question = {
     text: 'Who leads term 2?',
     choices: new Map([
@@ -80,9 +80,9 @@ test.each([
 test('finds a near miss (a `# close` line) only while all its conditions hold', async () => {
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
-  expect(findNearMiss(level, executor)).toBeUndefined();
+  expect(findNearMissFeedback(level, executor)).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
-  expect(findNearMiss(level, executor)).toBe('n3 timed out first.');
+  expect(findNearMissFeedback(level, executor)).toBe('n3 timed out first.');
 });
 
 test('finds no problem in a level that works', async () => {
@@ -92,7 +92,7 @@ test('finds no problem in a level that works', async () => {
 test.each([
   ['run 70ms', 'crash n7', 'The level cannot be played: line 14: "crash n7": there is no n7'],
   ['run 70ms', 'run until leader n3 within 1s', 'line 14: "run until leader n3 within 1s": Expected leader n3'],
-  ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the learner does anything'],
+  ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the student does anything'],
   ['# you', '# you\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
   ['# you', '# you\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
   ['timeout n2', 'crash n3', 'The solution fails: goal "leader n2" (line 5) is not met: n1 leads term 1'],
@@ -111,10 +111,10 @@ test.each([
   ['# you', '# you\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
-  ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
+  ['try: crash n3', 'try: timeout n2', 'The wrong attempt "timeout n2" (line 7) solves the level'],
 ])(
   'reports the problem of a level in which %j is replaced by %j',
-  makeLongWhere(/remove n3|add learner/),
+  markLongIfTitleMatches(/remove n3|add learner/),
   async (original, replacement, expectedMessage) => {
     expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
       expect.stringContaining(expectedMessage),

@@ -1,14 +1,14 @@
 /** Tests the format of levels, and a few solutions. levels.long.test.ts checks every level. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { checkLevel, type LevelFinding } from '../../../src/demo/lessons/level-check.ts';
+import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
 import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { LONG, makeLongWhere } from '../../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
@@ -35,14 +35,18 @@ test('the last level is the only one without a solution, and it disables no Raft
 /** One level of each chapter. */
 const SAMPLE_LEVELS = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
 
-test.each(SAMPLE_LEVELS)('$name is solved by its solution', makeLongWhere(/reads-need-a-majority/), async (level) => {
-  const { evidence } = await playLevel(level, level.solution, executor);
-  expect(evidence?.length).toBe(level.goals.length);
-});
+test.each(SAMPLE_LEVELS)(
+  '$name is solved by its solution',
+  markLongIfTitleMatches(/reads-need-a-majority/),
+  async (level) => {
+    const { evidence } = await playLevel(level, level.solution, executor);
+    expect(evidence?.length).toBe(level.goals.length);
+  },
+);
 
-test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
+test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
   'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  makeLongWhere(/figure-8|committed-one-short/),
+  markLongIfTitleMatches(/figure-8|committed-without-a-majority/),
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),
@@ -75,8 +79,8 @@ run until two leaders
 
 describe('parseLevel()', () => {
   test('builds a level from headers and commands', () => {
-    const { tools, ...level } = parseLevel(LEVEL_SOURCE);
-    expect(tools.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
+    const { allowedCommands, ...level } = parseLevel(LEVEL_SOURCE);
+    expect(allowedCommands.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
       name: 'two-kings-again',
       title: 'Two kings, again',
@@ -132,7 +136,7 @@ function findSections(text = ''): readonly string[] {
   return text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g) ?? [];
 }
 
-test('the handout lists every level with its number, its sections of the paper, a question and an answer', () => {
+test('the handout lists every level with its number, the sections of the Raft paper that it covers, a question and an answer', () => {
   const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
   const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
   const listedLevels = items.map((item) => {
@@ -147,7 +151,7 @@ test('the handout lists every level with its number, its sections of the paper, 
 test('the example level in README.md passes all checks', LONG, async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
-  const findings: LevelFinding[] = [];
+  const findings: LevelCheckResult[] = [];
   for await (const finding of checkLevel(level, executor)) findings.push(finding);
   expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);
   expect(findings).toHaveLength(4);

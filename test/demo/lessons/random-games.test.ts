@@ -1,12 +1,13 @@
-/** Plays a few random games. random-games.long.test.ts plays many. */
+/** Plays a few games of random commands (see random-games.ts). random-games.long.test.ts plays many more. */
 import { expect, test } from 'vitest';
-import { expectNoViolation } from './random-games.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { playAndCheckGames } from './random-games.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 test.each([1, 3])(
-  'random commands and faults cause no violation in the correct store (games: %i)',
-  makeLongWhere(/games: 3/),
+  'random commands and faults violate no safety property when all Raft rules are enabled (games: %i)',
+  markLongIfTitleMatches(/games: 3/),
   async (gameCount) => {
-    expect(await expectNoViolation(gameCount)).toBeGreaterThan(10 * gameCount);
+    // The response count shows that the cluster made progress during the games.
+    expect(await playAndCheckGames(gameCount)).toBeGreaterThan(10 * gameCount);
   },
 );

@@ -1,13 +1,13 @@
 /** Tests the stories (step-by-step explanations) of handwritten traces, and the descriptions of the Raft rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
-import { buildStory } from '../../../src/demo/lessons/story.ts';
-import { layOutStory } from '../../../src/demo/web/space-time-layout.ts';
+import { buildDiagramContent } from '../../../src/demo/lessons/diagram-content.ts';
+import { layOutDiagram } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
 
-test('every rule that can be broken has a description', () => {
+test('every Raft rule that can be disabled has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);
   expect(describeRule('commits-old-terms-by-counting')).toMatchObject({
     name: 'current-term commit',
@@ -15,7 +15,7 @@ test('every rule that can be broken has a description', () => {
   });
 });
 
-describe('a trace without a clock or messages', () => {
+describe('the story of a trace without timestamps or messages', () => {
   const X1: LogEntry = { index: 1, term: 1, command: 'x=1' };
   const X2: LogEntry = { index: 1, term: 2, command: 'x=2' };
   const Y3: LogEntry = { index: 2, term: 2, command: 'y=3' };
@@ -61,7 +61,7 @@ describe('a trace without a clock or messages', () => {
 
   function buildStoryLines(changes: readonly ServerChange[], violation?: Violation): readonly string[] {
     const trace = createTrace(changes);
-    const { title, steps } = buildStory(trace, violation ?? findViolation(trace));
+    const { title, steps } = buildDiagramContent(trace, violation ?? findViolation(trace));
     return [title, ...steps.map(({ text }) => text)];
   }
 
@@ -139,7 +139,7 @@ describe('a trace without a clock or messages', () => {
         "An acknowledged write was lost",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
         "n1 **acknowledges** the write \`x=1\` to its client.",
-        "n2 wins term 2. It answers a client’s \`get x\` with \`not found\`. **That misses the acknowledged write.**",
+        "n2 wins term 2. It answers a client’s \`get x\` with \`not found\`. **The read misses the acknowledged write.**",
       ]
     `);
   });
@@ -156,13 +156,13 @@ describe('a trace without a clock or messages', () => {
     expect(buildStoryLines(TWO_LEADERS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
   });
 
-  test('draws consecutive terms in which nothing happens as one band', () => {
+  test('merges consecutive terms in which nothing happens into one band of the diagram', () => {
     const trace = createTrace([
       ...TWO_LEADERS,
       ...Array.from({ length: 500 }, (_, i): ServerChange => [3, { currentTerm: i + 3 }]),
     ]);
-    const { marks, length } = layOutStory(buildStory(trace, undefined), [], 650, false);
-    expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });
+    const { laneEvents, length } = layOutDiagram(buildDiagramContent(trace, undefined), [], 650, false);
+    expect(laneEvents.at(-1)).toMatchObject({ serverId: 3, band: { firstTerm: 3, lastTerm: 502 } });
     expect(length).toBe(650);
   });
 });

@@ -1,12 +1,12 @@
 /** Plays each page of the tour and the opening scene, and checks that the state of the servers matches the page's texts. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
-import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
+import { LANDING_PAGE, TOUR } from '../../../src/demo/lessons/tour.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 let executor: Executor;
 
@@ -20,10 +20,10 @@ afterAll(async () => {
 });
 
 /**
- * The facts that must hold at the start of a page (for its text) and at its end (for its explanation), in the format of
- * {@link listFacts}.
+ * The facts that a page of the tour states, in the format of {@link listFacts}. The `start` facts must hold when the page opens
+ * and shows its text. The `end` facts must hold when it shows its explanation.
  */
-interface PageClaims {
+interface ExpectedPageFacts {
   readonly start: readonly string[];
   readonly correctAnswer?: string;
   readonly end?: readonly string[];
@@ -32,7 +32,7 @@ interface PageClaims {
 const repeatForAllServers = (fact: string): readonly string[] => [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
 const LOG_WITH_X = 'log no-op@1 x=1@1';
 
-const CLAIMS: Readonly<Record<string, PageClaims>> = {
+const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
   'Replicated state machines': {
     start: [...repeatForAllServers(`${LOG_WITH_X} y=2@1`), ...repeatForAllServers('applied 3')],
   },
@@ -100,7 +100,7 @@ const CLAIMS: Readonly<Record<string, PageClaims>> = {
   'The safety properties': { start: ['n1 leader 1'] },
 };
 
-/** Lists facts about the latest frame, and about the messages that arrived from the frame `fromIndex` on. */
+/** Lists facts about the latest frame, and about the messages that have arrived since the frame at `fromIndex`. */
 function listFacts(fromIndex: number): readonly string[] {
   const trace = executor.time.trace();
   const { servers, links } = at(trace, trace.length - 1);
@@ -127,19 +127,19 @@ function listFacts(fromIndex: number): readonly string[] {
   ];
 }
 
-function expectFacts(claims: readonly string[], fromIndex: number): void {
+function expectFacts(expectedFacts: readonly string[], fromIndex: number): void {
   const facts = listFacts(fromIndex);
   expect(
-    claims.filter((claim) => !facts.includes(claim)),
+    expectedFacts.filter((fact) => !facts.includes(fact)),
     facts.join(', '),
   ).toEqual([]);
 }
 
 test.each(TOUR)(
   'the texts of the page "$title" agree with the state of the servers',
-  makeLongWhere(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
+  markLongIfTitleMatches(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
   async (page) => {
-    const { start, correctAnswer, end = [] } = defined(CLAIMS[page.title], page.title);
+    const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
     await startLesson(page, executor);
     const startIndex = executor.time.trace().length;
     expectFacts(start, startIndex);
@@ -156,16 +156,16 @@ test.each(TOUR)(
   },
 );
 
-test('the tour defines the terms of the paper', () => {
+test('the tour introduces the vocabulary of the Raft paper in bold', () => {
   const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');
-  const terms = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
-  terms.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
-  terms.push('committed', 'applies', 'up-to-date', 'overwrites');
-  expect(terms.filter((term) => !new RegExp(`\\*\\*${term}s?\\*\\*`).test(texts))).toEqual([]);
+  const vocabulary = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
+  vocabulary.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
+  vocabulary.push('committed', 'applies', 'up-to-date', 'overwrites');
+  expect(vocabulary.filter((word) => !new RegExp(`\\*\\*${word}s?\\*\\*`).test(texts))).toEqual([]);
 });
 
 test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {
-  await startLesson(OPENING, executor);
+  await startLesson(LANDING_PAGE, executor);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
     const action = parseAction(line);
     await waitForNextLine(action, executor.perform(action));

@@ -1,27 +1,27 @@
-/** Drives the headless player as the page does. */
+/** Tests the player, which runs the lessons behind the web page, without a browser. */
 import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
-import { isAction } from '../../../src/demo/lessons/level.ts';
+import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { LONG, makeLongWhere } from '../../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
 
 const FIRST_LEVEL = at(LEVELS, 0);
-const LEVEL_WITH_RULE_OFF = defined(
+const LEVEL_WITH_DISABLED_RULE = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),
   'Figure 8',
 );
 
 describe('a level', () => {
-  test('is solved by its moves, and is unsolved again after undo', async () => {
+  test('is solved by the commands of its solution, and is unsolved again after undo', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
-    for (const line of FIRST_LEVEL.solution.filter(isAction)) await player.move(line);
+    for (const line of FIRST_LEVEL.solution.filter(actsOnCluster)) await player.runCommand(line);
     expect(player.view.isSolved).toBe(false);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
@@ -41,26 +41,26 @@ describe('a level', () => {
   });
 
   test(
-    'gives feedback on a typical wrong attempt, and rejects commands that are not among its tools',
+    'gives feedback on a typical wrong attempt, and rejects commands that the level does not allow',
     LONG,
     async () => {
       const player = await openPlayer(FIRST_LEVEL.name);
       const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
-      for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
+      for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
       await playUntilPaused(player);
       expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
-      await player.move('power cut');
-      expect(player.view.notice).toContain('not among the tools');
+      await player.runCommand('power cut');
+      expect(player.view.notice).toContain('not available in this lesson');
     },
   );
 
-  test('says that time is paused after a move, and a hint replaces any notice', LONG, async () => {
-    const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
-    await player.move('crash n1');
+  test('says that time is paused after a command, and clears the notice when a hint is shown', LONG, async () => {
+    const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
+    await player.runCommand('crash n1');
     expect(player.view.notice).toBe(PAUSED_NOTICE);
     await playUntilPaused(player);
     expect(player.view.notice).toContain('send a write to n5');
-    await player.hint();
+    await player.showNextHint();
     expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
   });
 
@@ -68,7 +68,7 @@ describe('a level', () => {
     'has no violation when it is replayed with its disabled rule enabled, and free play never inherits a disabled rule',
     LONG,
     async () => {
-      const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
+      const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
       await revealSolution(player);
       expect(player.view.violation?.property).toBe('Leader Completeness');
       await player.replayWithRuleOn();
@@ -77,7 +77,7 @@ describe('a level', () => {
       expect(player.view.scene?.isRuleRestored).toBe(true);
       await player.reset();
       expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_RULE_OFF.broken);
+      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_DISABLED_RULE.broken);
       await player.open('free');
       expect(player.view.scene?.lesson).not.toHaveProperty('broken');
     },
@@ -104,10 +104,10 @@ test('a page of the tour waits for the prediction', async () => {
   expect(player.view.isSolved).toBe(true);
 });
 
-describe('time', () => {
-  test('steps back and forth over the same moments, and a move in the past discards the future', async () => {
+describe('playback', () => {
+  test('steps back and forth through the same points in time, and a command after a rewind discards the later history', async () => {
     const player = await openPlayer('free');
-    await player.move('set x 1');
+    await player.runCommand('set x 1');
     const timesMs = [];
     for (let i = 0; i < 4; i++) {
       await player.step(1);
@@ -118,9 +118,9 @@ describe('time', () => {
     expect(player.view.nowMs).toBeLessThan(at(timesMs, 3));
     await player.step(1);
     expect(player.view.nowMs).toBeCloseTo(at(timesMs, 3));
-    await player.move('crash n1');
+    await player.runCommand('crash n1');
     player.seek(at(timesMs, 0));
-    await player.move('crash n2');
+    await player.runCommand('crash n2');
     expect(player.view.endMs).toBeCloseTo(at(timesMs, 0));
     const crashedServers = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
     expect(crashedServers?.map(({ id }) => id)).toEqual([2]);
@@ -137,14 +137,14 @@ describe('time', () => {
   });
 });
 
-describe('a link', () => {
+describe('a shared link', () => {
   test.each(['', 'free'])(
     'reopens the same run of the scene "%s", even if the link omits the scene',
-    makeLongWhere(/free/),
-    async (address) => {
-      const player = await openPlayer(address);
+    markLongIfTitleMatches(/free/),
+    async (sceneName) => {
+      const player = await openPlayer(sceneName);
       for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
-        await player.move(command);
+        await player.runCommand(command);
         for (let i = 0; i < 12; i++) await player.tick(100);
       }
       const link = defined(await player.share(), 'link');

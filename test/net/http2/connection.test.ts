@@ -57,13 +57,13 @@ beforeEach(async () => {
 
 afterEach(async () => {
   for (const close of cleanups.splice(0)) close();
-  for (const connection of connections.splice(0)) connection.finish();
+  for (const connection of connections.splice(0)) connection.closeGracefully();
   await new Promise((resolve) => void server.close(resolve));
 });
 
-/** @param settings the HTTP/2 settings that the client announces */
+/** Connects a node:http2 client, which announces the given HTTP/2 settings. */
 function openSession(settings: Settings = {}): ClientHttp2Session {
-  // The limit is in megabytes, and it includes what the client sends.
+  // `maxSessionMemory` is in megabytes. It must be high, because it also counts the data that the client has yet to send.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
   cleanups.push(() => client.destroy());
   return client;
@@ -133,7 +133,7 @@ describe('node:http2', () => {
     const response = post(client, Buffer.alloc(0));
     const stream = await serverStream;
     const goAwayCode = new Promise((resolve) => client.on('goaway', resolve));
-    connections[0]?.finish();
+    connections[0]?.closeGracefully();
     expect(await goAwayCode).toBe(constants.NGHTTP2_NO_ERROR);
     stream.sendHeaders(RESPONSE_HEADERS);
     stream.end(TRAILERS);
@@ -260,7 +260,7 @@ describe('our own client', () => {
   test('sends a request, and closes the stream after the response', async () => {
     const { client, socket } = await dial();
     const responses = Promise.all([10, 10_000_000].map((bytes) => sendRequest(client, Buffer.alloc(bytes))));
-    client.finish();
+    client.closeGracefully();
     expect(await responses).toEqual([
       [...OK_HEADERS, '10 bytes', 'closed'],
       [...OK_HEADERS, '10000000 bytes', 'closed'],
@@ -277,7 +277,7 @@ describe('our own client', () => {
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
-  test('waits for a paused listener without blocking other streams', async () => {
+  test('waits while the server has paused one stream, and keeps sending on the other streams', async () => {
     const pausedStream = new Promise<{ stream: Http2Stream; getReceivedBytes: () => number }>((resolve) => {
       handleStream = (stream) => {
         let receivedBytes = 0;

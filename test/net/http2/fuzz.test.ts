@@ -8,12 +8,12 @@ import { Http2Connection, type Http2Stream, type StreamListener } from '../../..
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { PREFACE, REQUEST, buildFrame, buildHeaders, buildSettings, uint32 } from '../../support/http2-frames.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
-/** Creates the frames that a client or a server sends in a valid exchange. */
+/** Creates a valid sequence of frames for an endpoint with the given role to receive. */
 function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
   const headersFrame =
@@ -95,7 +95,7 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
 
 test.each(['server', 'client'] as const)(
   'a %s never throws on corrupted frames',
-  { ...makeLongWhere(/client/), timeout: 120_000 },
+  { ...markLongIfTitleMatches(/client/), timeout: 120_000 },
   async (role) => {
     const random = new Random(`broken ${role}`);
     const rounds = scaleIterations(40_000);

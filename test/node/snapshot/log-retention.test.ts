@@ -1,10 +1,10 @@
 /** Checks that log compaction waits for followers that are catching up from a snapshot, but never indefinitely. */
 import { describe, expect, test } from 'vitest';
-import { LogRetention, type RetentionView } from '../../../src/node/snapshot/log-retention.ts';
+import { LogRetention, type RetentionInputs } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';
 
-/** With this view, the log is compacted up to index 990 unless a follower holds it back. */
-const VIEW: RetentionView = {
+/** With these inputs, the log is compacted up to index 990, unless a follower still needs earlier entries. */
+const VIEW: RetentionInputs = {
   nowMs: 0,
   snapshotIndex: 1000,
   trailingEntries: 10,
@@ -28,7 +28,7 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, snapshotIndex: 4 })).toBe(0);
   });
 
-  test('keeps the entries after a snapshot in transfer, up to four snapshot intervals', () => {
+  test('keeps the entries after a snapshot that is being sent, unless it is more than four snapshot intervals old', () => {
     const retention = new LogRetention();
     for (let i = 0; i < 5; i++) retention.computeCompactionIndex(VIEW);
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]) })).toBe(700);
@@ -41,9 +41,9 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: twoTransfers })).toBe(700);
   });
 
-  test('waits for no follower if the log is too large for its data or for the disk', () => {
+  test('does not wait for followers if the log is too large relative to the stored data or the free disk space', () => {
     const retention = new LogRetention();
-    const computeIndex = (view: Partial<RetentionView>): number =>
+    const computeIndex = (view: Partial<RetentionInputs>): number =>
       retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
     // The log may have four times the size of the data, but the limit is at least 2^28 and at most 2^31 bytes.
     expect(computeIndex({ walBytes: 2 ** 28 })).toBe(700);
@@ -53,7 +53,7 @@ describe('LogRetention', () => {
     expect(computeIndex({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
   });
 
-  test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
+  test('waits for a snapshot transfer until more than four newer snapshots are saved, however far apart they are', () => {
     const retention = new LogRetention();
     const indexesBeingSent = new Map([[2, 1000]]);
     const compactionIndexes = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>
@@ -64,7 +64,7 @@ describe('LogRetention', () => {
 
   test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
     const retention = new LogRetention();
-    retention.recordDelivery(2, 700, 0);
+    retention.recordSnapshotInstalled(2, 700, 0);
     expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 650)] })).toBe(700);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(750);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(750);
@@ -75,7 +75,7 @@ describe('LogRetention', () => {
   test('forgets a follower that has caught up or is no longer a member', () => {
     for (const peers of [[createPeer(2, 990)], [createPeer(3, 1)]]) {
       const retention = new LogRetention();
-      retention.recordDelivery(2, 700, 0);
+      retention.recordSnapshotInstalled(2, 700, 0);
       expect(retention.computeCompactionIndex({ ...VIEW, peers })).toBe(990);
       expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 800)] })).toBe(990);
     }

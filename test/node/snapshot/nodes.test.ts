@@ -1,19 +1,22 @@
-/** Checks on whole nodes in virtual time that a follower far behind gets its snapshot once, whatever happens to either side. */
+/**
+ * Checks that a follower that is far behind receives its snapshot despite faults on either side, without needless resends. The
+ * tests run complete nodes in virtual time.
+ */
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { LONG, makeLongWhere } from '../../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE_BYTES,
   expectTransferDespiteLosses,
   degradeLinks,
   isInstalled,
-  getThirdNodeMode,
+  getNode3ReplicationMode,
   runUntilBytesSent,
   startWithSnapshot,
-} from '../late-follower.ts';
+} from '../lagging-follower.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** These options save a snapshot every hundred entries, and keep hardly any log. */
@@ -25,17 +28,17 @@ const MANY_SNAPSHOTS = {
   historyRevisions: 100,
 };
 
-describe('a follower far behind', () => {
-  test('is sent its snapshot once over a reliable link, and then follows the log', () => {
+describe('a follower that is far behind', () => {
+  test('receives its snapshot only once over a reliable link, and then continues with log replication', () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
-    expect(observer.partBytes.get(3)).toBe(totalBytes);
+    expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
     expect(observer.transferOutcomes).toEqual(['installed']);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
 
@@ -45,14 +48,14 @@ describe('a follower far behind', () => {
 
   test.each([1, 2, 3, 4])(
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
-    makeLongWhere(/seed (?!1$)/),
+    markLongIfTitleMatches(/seed (?!1$)/),
     (seed) => {
       const { network } = startWithSnapshot({ keyCount: 60, valueBytes: 30_000, seed });
       degradeLinks(network, { lossChance: 0.1, duplicateChance: 0.2, reorderChance: 1, jitterMs: 5 });
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
       network.run(network.nowMs + 3000);
-      expect(network.host(3).running.stateHash === network.host(1).running.stateHash).toBe(true);
+      expect(network.host(3).runningNode.stateHash === network.host(1).runningNode.stateHash).toBe(true);
     },
   );
 
@@ -78,12 +81,12 @@ describe('a follower far behind', () => {
     for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, invalidSnapshot);
     expect(network.runUntil(() => observer.transferOutcomes.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
-    expect(network.host(3).running.status().storage).toBe('ok');
-    const rejectionText = 'n3 snapshot: refuses the snapshot of n';
+    expect(network.host(3).runningNode.status().storage).toBe('ok');
+    const rejectionText = 'n3 snapshot: rejects the snapshot from n';
     expect(observer.findEvents(rejectionText)[0]).toContain(
       ': Cannot read snapshot 1000: its configuration is invalid',
     );
-    // The leader writes its next snapshot from its own memory.
+    // The leader writes its next snapshot from its in-memory state, so that snapshot is valid.
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.submitAndWait(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
@@ -99,11 +102,11 @@ describe('a follower far behind', () => {
     const abortCount = observer.findEvents('gives up sending n3').length;
     expect(abortCount).toBeGreaterThanOrEqual(1);
     expect(abortCount).toBeLessThanOrEqual(3);
-    expect(leader.running.status().raft.role).toBe('leader');
+    expect(leader.runningNode.status().raft.role).toBe('leader');
     network.start(3);
     expect(network.runUntil(() => isInstalled(network), 5000)).toBe(true);
     network.run(network.nowMs + 1000);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
   });
 
   test(
@@ -120,11 +123,11 @@ describe('a follower far behind', () => {
       expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
       // The core gives up on a snapshot after 40 election timeouts of 100 ms. The transfer has taken more than twice as long.
       expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
-      expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 4);
+      expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes * 4);
     },
   );
 
-  test('is sent nothing twice while it installs, however long that takes', LONG, () => {
+  test('is not sent any part again while it installs the snapshot, however long that takes', LONG, () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     observer.onAck = (offset) => {
@@ -132,8 +135,8 @@ describe('a follower far behind', () => {
     };
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
-    expect(observer.partBytes.get(3)).toBe(totalBytes);
-    expect(getThirdNodeMode(leader)).toBe('replicate');
+    expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
+    expect(getNode3ReplicationMode(leader)).toBe('replicate');
   });
 
   test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
@@ -142,11 +145,11 @@ describe('a follower far behind', () => {
     const oldLeader = network.runUntilElected();
     runUntilBytesSent(network, observer, 6_000_000);
     network.crash(oldLeader.id);
-    const bytesBeforeCrash = observer.partBytes.get(3) ?? 0;
+    const bytesBeforeCrash = observer.sentSnapshotBytes.get(3) ?? 0;
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     expect(network.leader?.id).not.toBe(oldLeader.id);
     // The new leader resends at most the 16 parts that were in flight.
-    expect((observer.partBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
+    expect((observer.sentSnapshotBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
       totalBytes - bytesBeforeCrash + 16 * SLICE_BYTES,
     );
   });
@@ -166,7 +169,7 @@ describe('a follower far behind', () => {
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     const hasCaughtUp = (): boolean => {
       const { leader } = network;
-      return leader?.id === 3 || (leader !== undefined && getThirdNodeMode(leader) === 'replicate');
+      return leader?.id === 3 || (leader !== undefined && getNode3ReplicationMode(leader) === 'replicate');
     };
     expect(network.runUntil(hasCaughtUp, 20_000)).toBe(true);
   });
@@ -182,14 +185,14 @@ describe('a leader', () => {
     file.write(encodeUtf8('y'), 2_000_000);
     file.close();
     network.heal();
-    expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
-    expect(observer.partBytes.get(3)).toBeUndefined();
+    expect(network.runUntil(() => leader.runningNode.status().storage === 'failed', 20_000)).toBe(true);
+    expect(observer.sentSnapshotBytes.get(3)).toBeUndefined();
     expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
     expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
   });
 
-  test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
+  test('closes the file of a sent snapshot once a newer snapshot exists, so that its disk space is freed', () => {
     const { network } = startWithSnapshot({ keyCount: 3, valueBytes: 10 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
@@ -204,19 +207,19 @@ describe('a leader', () => {
     const leader = network.runUntilElected();
     network.link(leader.id, 3, { jitterMs: 50 });
     network.link(3, leader.id, { jitterMs: 50 });
-    for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
+    for (let i = 0; i < 500 && leader.runningNode.status().raft.role === 'leader'; i++) {
       network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
       network.run(network.nowMs + 4);
     }
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
     // Once the follower has caught up, the log is compacted again.
     network.link(leader.id, 3, { jitterMs: 1 });
     network.link(3, leader.id, { jitterMs: 1 });
     for (let i = 0; i < 250; i++) network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
-    const { first, last } = leader.running.status().raft;
+    const { first, last } = leader.runningNode.status().raft;
     // The log has at most one snapshot interval of 100 entries, the 5 trailing entries, and a few more.
     expect(last.index - first).toBeLessThan(115);
   });
@@ -247,6 +250,6 @@ describe('a leader', () => {
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
   });
 });

@@ -7,20 +7,20 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
-import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
+import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 const getPorts = useCluster();
 
-describe('etcdctl', skipBecause(ETCDCTL_PROBLEM), () => {
-  describe.each(ROLES)('at a %s', makeLongWhere(/leader/), (role) => {
+describe('etcdctl', skipBecause(ETCDCTL_SKIP_REASON), () => {
+  describe.each(ROLES)('at a %s', markLongIfTitleMatches(/leader/), (role) => {
     testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
   });
 });
 
-describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
+describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON), () => {
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
     const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
     const server = await NodeServer.listen({ ...serverOptions, tls: NODE_CERT });

@@ -1,7 +1,8 @@
 /**
- * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
+ * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried command gets the
+ * same response as the first attempt.
  */
-import { createGetReply, createGetRequest, createUnmetReply, createPutReply } from '../../support/requests.ts';
+import { createGetReply, createGetRequest, createCasMismatchReply, createPutReply } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -19,7 +20,7 @@ function createSetRequest(session?: readonly [id: number, seq: number, ackedBelo
 
 /** Creates the response to a compare-and-set at index 5 that found this value instead of the expected one. */
 function createFailedCas(text: string): Reply {
-  return createUnmetReply(5, encodeUtf8(text));
+  return createCasMismatchReply(5, encodeUtf8(text));
 }
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
@@ -83,7 +84,7 @@ describe('the invariant "exactly once"', () => {
     );
   });
 
-  test('accepts a snapshot that ends at the index of a write', () => {
+  test('accepts a compaction response that reports the same index as a write', () => {
     const compact: Request = { kind: 'compact' };
     expect(() =>
       createChecker([createSetRequest(), createPutReply(5)], [compact, { kind: 'ok', index: 5 }]),

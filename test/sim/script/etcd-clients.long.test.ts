@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
-import { ROOT, findBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
+import { ROOT, findCodeBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 
 const SOURCE = 'test/sim/script/etcd-clients.go';
@@ -46,7 +46,7 @@ afterAll(async () => {
 });
 
 test('the shell sessions in the guide print the documented output', requirePrograms('etcdctl', 'curl'), async () => {
-  const steps = findBlocks('etcd').join('').split(/^\$ /m).slice(1);
+  const steps = findCodeBlocks('etcd').join('').split(/^\$ /m).slice(1);
   expect(steps.length).toBeGreaterThan(15);
   for (const step of steps) {
     const [command = '', ...lines] = step.split('\n');
@@ -62,11 +62,11 @@ test('the shell sessions in the guide print the documented output', requireProgr
 const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
 
 test('the Go excerpts in the guide match the test programs', () => {
-  expect(findBlocks('excerpt')).not.toEqual([]);
-  for (const excerpt of findBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
+  expect(findCodeBlocks('excerpt')).not.toEqual([]);
+  for (const excerpt of findCodeBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
 });
 
-/** Runs the test of one version of a program with a key of its own, and returns the verdict. */
+/** Runs the faulty or correct version of a Go program on a key that no other run uses. Returns "pass" or "fail: …". */
 function runProgram(name: string, version: string, index: number): Promise<string> {
   const binary = join(folder, 'etcd-clients');
   return runAndReadOutput([address, name, version, `${name}/${version}/${index}`], folder, { binary });
@@ -92,7 +92,7 @@ describe("etcd's Go client", requirements, () => {
     }
   });
 
-  // These programs wait for real seconds and do not disturb each other, so they all run at once.
+  // These programs sleep for several seconds and do not interfere with each other, so they all run concurrently.
   test.concurrent.each(['keep-alive', 'expiry'])('%s: only the faulty program fails, every time', async (name) => {
     const pairs = RUN_INDEXES.map((index) =>
       Promise.all([runProgram(name, 'faulty', index), runProgram(name, 'correct', index)]),

@@ -1,19 +1,19 @@
 /** Tests the clock of the test server, and the leases that depend on it. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { LONG, makeLongWhere } from '../../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
 
 const KV = '/etcdserverpb.KV';
 const LEASE = '/etcdserverpb.Lease';
 
-let store: TestStore;
+let store: TestServer;
 let client: GrpcClient;
 
 beforeAll(async () => {
-  store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
 });
 afterAll(() => store.stop());
 beforeEach(async () => {
@@ -52,7 +52,7 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
 });
 
 test.each(['run', 'stop'])(
-  'a jump in time does not change whether the clock is running, after "%s"',
+  'after "%s", advancing the clock with a command does not change whether the clock is running',
   async (command) => {
     await run(`${command}\nrun 62m\nrun until leader`);
     expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
@@ -61,7 +61,7 @@ test.each(['run', 'stop'])(
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',
-  makeLongWhere(/freeze|disk|load/),
+  markLongIfTitleMatches(/freeze|disk|load/),
   async (fault) => {
     await run(`transfer n1\n${fault}`);
     await put('first');
@@ -92,10 +92,10 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   expect(await hasKey('session')).toBe(false);
 });
 
-test('a renewal that arrives during a jump in time gets its response afterwards', LONG, async () => {
+test('a lease renewal that arrives while "run 1m" advances the clock is handled after that command', LONG, async () => {
   await putWithNewLease('session', '7', 3600);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  // With a node down, the jump takes long enough for the renewal to arrive.
+  // With a node down, "run 1m" takes enough real time for the renewal to arrive.
   await run('transfer n1\ncrash n3');
   const stopTimer = store.cluster.time.runEvery(1000, () => {
     stopTimer();
@@ -116,7 +116,8 @@ test('progress notifications follow the clock of the store', async () => {
   await until('the watch has three notifications', () => watch.responses.length === 4);
 });
 
-// The argument is a key, or a lease id in decimal or hexadecimal. A long number may be read either way.
+// The argument of `expire` is a key, or a lease id in decimal or hexadecimal. A 16-digit number may be either decimal or
+// hexadecimal.
 test.each([
   ['schlüssel 1', '77'],
   ['77', '77'],

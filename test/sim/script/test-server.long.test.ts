@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { TestStore } from '../../../src/sim/script/test-server.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 import { installPackage } from '../../support/npm-packages.ts';
 
@@ -40,7 +40,10 @@ interface Controls {
 type Suite = Readonly<Record<string, (client: Etcd3, controls: Controls) => Promise<void>>>;
 
 const SUITE: Suite = {
-  'a lease expires during a jump in time, although its client renews it': async (client, { run }) => {
+  'a lease expires when the clock is advanced past its TTL, although its client has keep-alive on': async (
+    client,
+    { run },
+  ) => {
     const lease = client.lease(1800);
     const firstRenewal = new Promise<void>((resolve) => void lease.once('keepaliveSucceeded', resolve));
     await lease.put('session').value('ann');
@@ -51,7 +54,7 @@ const SUITE: Suite = {
     expect(await client.get('session').string()).toBeNull();
   },
 
-  'a lock is free once its holder has stalled': async (client, { run }) => {
+  'a lock is released when the clock is advanced past its TTL': async (client, { run }) => {
     await client.lock('job').ttl(60).acquire();
     await expect(client.lock('job').ttl(60).acquire()).rejects.toThrow(/lock/i);
     await run('run 2m');
@@ -77,7 +80,7 @@ const SUITE: Suite = {
 
 /** Runs the suite and returns the revision after each test. */
 async function runSuite(): Promise<readonly string[]> {
-  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const hosts = store.addresses;
   const run = async (script: string): Promise<void> => {
     const response = await fetch(`http://${hosts[0]}/do`, { method: 'POST', body: script });
@@ -101,8 +104,8 @@ test('an etcd test suite with leases, elections and partitions needs no sleep, a
   expect(await runSuite()).toEqual(firstRevisions);
 }, 120_000);
 
-test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock of the store does not run ahead of real time', async () => {
-  const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+test('a lease with a TTL of 5 s and keep-alive survives 10,000 puts, and virtual time does not run ahead of real time', async () => {
+  const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   const [realStartMs, storeStartMs] = [performance.now(), store.cluster.time.nowMs()];
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
@@ -120,8 +123,8 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
 }, 120_000);
 
-test('the history survives many writes, large values and full disks, until it reaches its size limit', async () => {
-  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+test('old revisions stay readable after many writes, large values and a full disk, until the history reaches its size limit', async () => {
+  const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {
     client.close();
@@ -146,7 +149,7 @@ test('the history survives many writes, large values and full disks, until it re
 }, 120_000);
 
 test('no call ends with `DeadlineExceeded` before its deadline, because the Go client would then retry it', async () => {
-  const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {
     client.close();

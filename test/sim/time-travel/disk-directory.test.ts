@@ -1,9 +1,9 @@
-/** Tests that the real directory of a simulated disk always holds exactly the durable content of that disk. */
+/** Tests that the real directory that mirrors a simulated disk always holds exactly the durable content of that disk. */
 import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
-import { DiskDirectory } from '../../../src/sim/time-travel/disk-directory.ts';
+import { DirectoryMirror } from '../../../src/sim/time-travel/disk-directory.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -54,12 +54,12 @@ function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(files.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
+const FILE_PATHS = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`);
 
 /** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
 function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File>, random: Random): void {
-  const name = at(NAMES, random.int(0, NAMES.length - 1));
-  const otherName = at(NAMES, random.int(0, NAMES.length - 1));
+  const name = at(FILE_PATHS, random.int(0, FILE_PATHS.length - 1));
+  const otherName = at(FILE_PATHS, random.int(0, FILE_PATHS.length - 1));
   const file = openFiles.get(name);
   const bytes = Uint8Array.from({ length: random.int(1, 40) }, () => random.int(0, 255));
   const operations = [
@@ -84,7 +84,7 @@ function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File
 test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, with seed %i', (seed) => {
   const random = new Random(seed);
   const path = join(createTempDirectory(), 'node-1');
-  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');
   let openFiles = new Map<string, File>();
@@ -97,13 +97,13 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
     expect(readRealFiles(path), `after step ${step}`).toEqual(readDurableFiles(disk.fs));
   }
   expect(readRealFiles(path).size).toBeGreaterThan(0);
-  const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   expect(readDurableFiles(reopenedDisk.fs)).toEqual(readRealFiles(path));
 });
 
-test('DiskDirectory empties a wiped directory, except for its lock', () => {
+test('DirectoryMirror empties a wiped directory, except for its lock', () => {
   const path = createTempDirectory();
-  const disk = new SimDisk({ seed: 'test', mirror: new DiskDirectory(path) });
+  const disk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   writeFileSync(join(path, 'LOCK.1'), '');
   disk.fs.makeDirectory('data/log');
   disk.fs.syncDirectory('');

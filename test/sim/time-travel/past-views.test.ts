@@ -1,14 +1,15 @@
+// Tests `PastViews`, which keeps earlier views of the cluster so that the user can step back through them.
 import { describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
-import type { ShownView } from '../../../src/sim/time-travel/view.ts';
+import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 import { LONG } from '../../support/long.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
 /** Returns a separate copy of the view, as if it came from another thread. */
-function createView(cluster: FakeCluster, atMs: number): ShownView {
+function createView(cluster: FakeCluster, atMs: number): ClusterViewWithTime {
   return { ...structuredClone(cluster.view()), atMs, time: TIME };
 }
 
@@ -23,13 +24,13 @@ function createPastViews(count: number, eventTimesMs: readonly number[]): PastVi
   for (let atMs = 0; atMs < count; atMs++)
     past.add(createView(cluster, atMs), {
       position: createPosition(atMs),
-      isEvent: eventTimesMs.includes(atMs),
+      hasImportantEvent: eventTimesMs.includes(atMs),
     });
   return past;
 }
 
 describe('PastViews', () => {
-  test('steps back and forward by views and by events, and ends in the present', () => {
+  test('steps back and forward by one view or to the nearest event, and returns to the present after the last event', () => {
     const past = createPastViews(10, [2, 5]);
     const backwardTimes = (['turn', 'event', 'event', 'event', 'turn'] as const).map((stepUnit) => {
       past.stepBack(stepUnit);
@@ -67,7 +68,7 @@ describe('PastViews', () => {
     const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
-      past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: false });
+      past.add(createView(cluster, atMs), { position: createPosition(atMs), hasImportantEvent: false });
     past.stepBack('turn');
     const laterStatus = past.shownView?.nodes[0]?.status;
     past.stepBack('turn');
@@ -78,7 +79,7 @@ describe('PastViews', () => {
 
   test('discards the oldest views when it is full', LONG, () => {
     const past = createPastViews(5000, []);
-    // Without events, this goes back to the oldest view. Between 1,800 and 2,000 views are kept.
+    // There are no events, so this goes back to the oldest view. `PastViews` keeps between 1,800 and 2,000 views.
     past.stepBack('event');
     expect(past.shownView?.atMs).toBeGreaterThan(2900);
     expect(past.shownView?.atMs).toBeLessThan(3300);

@@ -5,9 +5,10 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { LONG, makeLongWhere } from '../../support/long.ts';
+import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
 import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
+/** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
 const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
 const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 
@@ -34,18 +35,21 @@ describe('a trace', () => {
     expect(tracedRun).toEqual({ hash: untracedRun?.hash, hasFrames: true });
   });
 
-  test('has complete logs without session entries, and reuses unchanged objects between frames', LONG, () =>
-    withExecutor(PAPER_SETUP, async (executor) => {
-      await runCommands(executor, ELECTION_SCRIPT);
-      const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
-      for (const write of writes) await runCommands(executor, `set ${write.replace('=', ' ')}; run 20ms`);
-      const earlierFrame = readLastFrame(executor);
-      expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
-      await runCommands(executor, 'run 200ms');
-      for (const [i, { log }] of readLastFrame(executor).servers.entries())
-        expect(log).toBe(at(earlierFrame.servers, i).log);
-      expect(executor.time.trace()).toBe(executor.time.trace());
-    }),
+  test(
+    'contains the full logs except for client session entries, and reuses unchanged objects between frames',
+    LONG,
+    () =>
+      withExecutor(PAPER_SETUP, async (executor) => {
+        await runCommands(executor, ELECTION_SCRIPT);
+        const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
+        for (const write of writes) await runCommands(executor, `set ${write.replace('=', ' ')}; run 20ms`);
+        const earlierFrame = readLastFrame(executor);
+        expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
+        await runCommands(executor, 'run 200ms');
+        for (const [i, { log }] of readLastFrame(executor).servers.entries())
+          expect(log).toBe(at(earlierFrame.servers, i).log);
+        expect(executor.time.trace()).toBe(executor.time.trace());
+      }),
   );
 
   test('names the entries of a membership change as the paper does', () =>
@@ -64,7 +68,7 @@ describe('a trace', () => {
     }),
   );
 
-  test('tracks one message while commands hold, duplicate and drop it by its selector', () =>
+  test('keeps track of a message that commands select to hold, duplicate and drop', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       await runCommands(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
       const listPendingToN2 = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
@@ -86,8 +90,8 @@ describe('a trace', () => {
     }));
 
   test.each([1, 2])(
-    'agrees with the nodes and accounts for every message, under the faults of seed %i',
-    makeLongWhere(/seed 2/),
+    'matches the status of the nodes and accounts for every message, under random faults with seed %i',
+    markLongIfTitleMatches(/seed 2/),
     (seed) =>
       withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
         await runRandomCommands(executor, seed, 25, () => {

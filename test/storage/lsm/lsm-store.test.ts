@@ -1,4 +1,4 @@
-/** Tests the tree as a whole: which files it keeps, when it deletes them, and which errors it reports. */
+/** Tests the LSM store as a whole: which files it keeps, when it deletes them, and which errors it reports. */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -11,11 +11,11 @@ import { readContents, saveCheckpoint } from '../../support/checkpoints.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
   FullHistoryEngine,
-  NOW,
+  LATEST_REVISION,
   VersionWriter,
   collectResults,
   describeVersion,
-  finishWork,
+  finishBackgroundWork,
 } from '../../support/version-model.ts';
 import {
   DIRECTORY,
@@ -39,16 +39,16 @@ describe('LsmStore', () => {
     const { store, model } = createFilledStore(TINY_OPTIONS, { rounds: 20, keys: 1000 });
     const tableCounts = countTablesPerLevel(store);
     expect(tableCounts.filter((count) => count > 0).length).toBeGreaterThan(2);
-    expect(tableCounts[0]).toBeLessThan(TINY_OPTIONS.level0Tables);
+    expect(tableCounts[0]).toBeLessThan(TINY_OPTIONS.level0CompactionTrigger);
     const { levels: levelStats, compactionsDone, flushesDone, compacting } = getLsmStats(store);
     expect(levelStats[1]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes);
-    expect(levelStats[2]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes * TINY_OPTIONS.levelFactor);
+    expect(levelStats[2]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes * TINY_OPTIONS.levelSizeMultiplier);
     expect(compactionsDone).toBeGreaterThan(10);
     expect([flushesDone, compacting]).toEqual([20, undefined]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
-      for (const revision of [300, 600, 1000, NOW])
+      for (const revision of [300, 600, 1000, LATEST_REVISION])
         expect(describeVersion(store.engine.get(name, revision))).toBe(describeVersion(model.get(name, revision)));
     }
   });
@@ -58,24 +58,24 @@ describe('LsmStore', () => {
     const contents = readContents(store);
     store.close();
     expectFilesMatchManifest(fs);
-    const image = captureFiles(fs);
+    const filesBefore = captureFiles(fs);
     for (let i = 0; i < 3; i++) {
       const reopenedStore = openStore(fs);
       expect(readContents(reopenedStore)).toEqual(contents);
       reopenedStore.close();
-      expect(captureFiles(fs)).toEqual(image);
+      expect(captureFiles(fs)).toEqual(filesBefore);
     }
     expect(fs.openFileCount).toBe(0);
   });
 
-  test('opening removes orphans and temporary files, and rejects foreign files', () => {
+  test('opening removes temporary files and files that the manifest does not name, and rejects unrelated files', () => {
     const { fs, store } = createFilledStore();
     store.close();
-    const image = captureFiles(fs);
+    const filesBefore = captureFiles(fs);
     for (const name of ['000900.sst', '000901.state', 'MANIFEST-000099', 'CURRENT.tmp', 'incoming-x.part', '.DS_Store'])
       fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
-    expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
+    expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...filesBefore]));
     fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
@@ -94,20 +94,20 @@ describe('LsmStore', () => {
     ],
   ])('files that the manifest no longer names are kept until %s', (_, action) => {
     const fs = newDisk();
-    const store = openStore(fs, { ...TINY_OPTIONS, level0Tables: 100, level0TablesMax: 200 });
+    const store = openStore(fs, { ...TINY_OPTIONS, level0CompactionTrigger: 100, level0TablesMax: 200 });
     const writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 3; index++) {
       writeRandomVersions(writer, new Random(index), { count: 20 });
       saveCheckpoint(store, { index, term: 1 });
     }
     store.close();
-    const { number, baseBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
+    const { number, firstRecordBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
     const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
     // Truncating the manifest to its first record leaves a valid manifest that describes an empty tree, so all files become
     // orphans.
-    fs.overwriteFile(path, fs.peekFile(path).slice(0, baseBytes));
+    fs.overwriteFile(path, fs.peekFile(path).slice(0, firstRecordBytes));
     openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
     action(fs);
@@ -115,7 +115,7 @@ describe('LsmStore', () => {
     expect(fs.list(DIRECTORY)).not.toContain(files[0]);
   });
 
-  test('reports a missing file of the tree', () => {
+  test('opening fails if a table or the state file is missing', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const names = fs.list(DIRECTORY).filter((file) => /sst|state/.test(file));
@@ -127,7 +127,7 @@ describe('LsmStore', () => {
     }
   });
 
-  test('opening reads no table', () => {
+  test('opening the store does not read any table', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const openedPaths: string[] = [];
@@ -140,7 +140,8 @@ describe('LsmStore', () => {
       'data/lsm/CURRENT',
       'data/lsm/MANIFEST-n',
       'data/lsm/MANIFEST-n',
-      // The manifest is opened here only to reserve a file descriptor.
+      // The manifest is opened a third time only to reserve a file descriptor, so that tables can still be read when descriptors
+      // run out.
       'data/lsm/MANIFEST-n',
       'data/lsm/n.state',
     ]);
@@ -182,8 +183,8 @@ describe('LsmStore', () => {
 });
 
 /**
- * Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. With
- * `shouldSaveCompactedRevision`, a checkpoint makes the new compacted revision durable.
+ * Creates a store whose puts and deletes are all flushed, and compacts its history up to its last revision. If
+ * `shouldSaveCompactedRevision` is true, a checkpoint then makes the new compacted revision durable.
  */
 function createCompactedStore(shouldSaveCompactedRevision: boolean) {
   const { store, writer, model, fs, index } = createFilledStore(TINY_OPTIONS, { keys: 30 });
@@ -191,12 +192,12 @@ function createCompactedStore(shouldSaveCompactedRevision: boolean) {
     writer.nextRevision();
     writer.delete(`key${String(key).padStart(5, '0')}`);
   }
-  const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
+  const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, LATEST_REVISION)].length;
   saveCheckpoint(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
   if (shouldSaveCompactedRevision) saveCheckpoint(store, { index: index + 2, term: 1 });
   const countBeforeWork = countVersions();
-  finishWork(store.engine);
+  finishBackgroundWork(store.engine);
   return { fs, store, writer, model, countBeforeWork, countVersions };
 }
 
@@ -204,20 +205,20 @@ describe('history', () => {
   test('is dropped in the background once it is below the compacted revision, along with deleted keys', () => {
     const { store, writer, model, countVersions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
-    for (let i = 0; i < TINY_OPTIONS.level0Tables; i++) {
+    for (let i = 0; i < TINY_OPTIONS.level0CompactionTrigger; i++) {
       writer.nextRevision();
       writer.put(`zz${i}`, encodeUtf8('x'));
       saveCheckpoint(store, { index: 100 + i, term: 1 });
     }
-    finishWork(store.engine);
-    const liveVersions = [...model.scan(ALL_KEYS, NOW)];
+    finishBackgroundWork(store.engine);
+    const liveVersions = [...model.scan(ALL_KEYS, LATEST_REVISION)];
     expect(countVersions()).toBe(liveVersions.length);
     expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
     expectFilesMatchManifest(fs);
   });
 
-  test('is kept until a checkpoint has saved the new compacted revision, because a restart may read the history again', () => {
+  test('is kept until a checkpoint has saved the new compacted revision, because a restart would revert to the old one', () => {
     const { store, fs, countBeforeWork, countVersions } = createCompactedStore(false);
     expect(countVersions()).toBe(countBeforeWork);
     const results = collectResults(store.engine);
@@ -236,13 +237,13 @@ describe('history', () => {
     store.engine.compact(490);
     saveCheckpoint(store, { index: 1, term: 1 });
     // The revisions 490 to 500 remain.
-    expect([...store.engine.changes(ALL_KEYS, 0, NOW)].length).toBe(11);
+    expect([...store.engine.changes(ALL_KEYS, 0, LATEST_REVISION)].length).toBe(11);
     expect(store.engine.get('hot', 490)?.revision).toBe(490);
   });
 });
 
 describe('back-pressure', () => {
-  test('a full memtable makes a checkpoint due, and writes slow down and then stall as the memtable or level 0 grows', () => {
+  test('a full memtable makes a checkpoint due, and the write pressure rises to 100% as the memtable or level 0 grows', () => {
     const store = openStore(newDisk());
     const writer = new VersionWriter([store.engine]);
     const fillMemtable = (bytes: number): void => {
@@ -273,7 +274,7 @@ describe('back-pressure', () => {
     const [fullMemtablePressure, ...level0Pressures] = pressures;
     expect([fullMemtablePressure, store.engine.pressurePercent]).toEqual([100, 100]);
     expect(level0Pressures, 'pressure with 1 to 5 tables in level 0').toEqual([0, 0, 0, 0, 25]);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
     expect(store.engine.pressurePercent).toBe(0);
   });
 
@@ -283,7 +284,7 @@ describe('back-pressure', () => {
     const model = new FullHistoryEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
-    const resultsAtBegin = collectResults(store.engine);
+    const resultsAtCheckpoint = collectResults(store.engine);
     const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, ['x']);
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newestCheckpoint).toBeUndefined();
@@ -292,7 +293,7 @@ describe('back-pressure', () => {
     expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtBegin);
+    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtCheckpoint);
   });
 
   test('if a put forces a flush and that flush fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -328,7 +329,10 @@ describe('back-pressure', () => {
 
 describe('compaction', () => {
   test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
-    const { fs, store, model, writer, index } = createFilledStore({ ...TINY_OPTIONS, level0Tables: 5 }, { rounds: 4 });
+    const { fs, store, model, writer, index } = createFilledStore(
+      { ...TINY_OPTIONS, level0CompactionTrigger: 5 },
+      { rounds: 4 },
+    );
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     saveCheckpoint(store, { index: index + 1, term: 1 });
     const filesBefore = fs.list(DIRECTORY);
@@ -339,9 +343,9 @@ describe('compaction', () => {
       expect((calls += 1)).toBeLessThan(1000);
     }
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
-    // After a failure, the compaction backs off for 64 calls.
+    // After a failure, the compaction is retried only after 64 calls of `doBackgroundWork()`.
     for (let i = 0; i < 63; i++) expect(store.engine.doBackgroundWork()).toBe(false);
-    // Reading the history sorts it on disk, which needs free space.
+    // `collectResults()` reads the history, which is sorted in temporary files and so needs free space.
     fs.capacityBytes = Infinity;
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     const compactionsBefore = getLsmStats(store).compactionsDone;
@@ -355,7 +359,7 @@ describe('compaction', () => {
 
   test('names a damaged table in its error, and keeps the file', () => {
     const { fs, store, index, writer } = createFilledStore(
-      { ...TINY_OPTIONS, level0Tables: 3, cacheBytesMax: 0 },
+      { ...TINY_OPTIONS, level0CompactionTrigger: 3, cacheBytesMax: 0 },
       { rounds: 2 },
     );
     const damagedName = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
@@ -365,19 +369,19 @@ describe('compaction', () => {
     saveCheckpoint(store, { index: index + 1, term: 1 });
     store.close();
     fs.overwriteFile(`${DIRECTORY}/${damagedName}`, bytes);
-    const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0Tables: 3 });
+    const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0CompactionTrigger: 3 });
     const filesBefore = fs.list(DIRECTORY);
     const expectedMessage = new RegExp(
       `Cannot compact table ${Number(damagedName.slice(0, 6))}: .*"${DIRECTORY}/${damagedName}" at offset 0`,
     );
     for (let i = 0; i < 2; i++) {
-      expect(() => finishWork(reopenedStore.engine)).toThrow(CorruptionError);
-      expect(() => finishWork(reopenedStore.engine)).toThrow(expectedMessage);
+      expect(() => finishBackgroundWork(reopenedStore.engine)).toThrow(CorruptionError);
+      expect(() => finishBackgroundWork(reopenedStore.engine)).toThrow(expectedMessage);
     }
     expect(fs.list(DIRECTORY)).toEqual(filesBefore);
   });
 
-  test('an iterator keeps the tables that it reads until it ends', () => {
+  test('does not delete the tables that an open iterator reads until the iterator is done', () => {
     const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
     const expected = Array.from(model.scan(ALL_KEYS, revision), describeVersion);
@@ -386,7 +390,7 @@ describe('compaction', () => {
     for (let i = 1; i < 10; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       saveCheckpoint(store, { index: index + i, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
     expect([describeVersion(first.value), ...Array.from(iterator, describeVersion)]).toEqual(expected);
@@ -395,14 +399,14 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('deletes files that are created and replaced while a checkpoint is being sent', () => {
+  test('deletes the files that were both created and superseded while an older checkpoint is open for sending', () => {
     const { fs, store, writer, random, index } = createFilledStore();
     const initialFiles = fs.list(DIRECTORY);
     const source = store.openSource();
     for (let i = 1; i <= 20; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       saveCheckpoint(store, { index: index + i, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const tableCount = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
     const addedFiles = fs.list(DIRECTORY).filter((name) => !initialFiles.includes(name));
@@ -414,7 +418,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('in the background: doBackgroundWork() returns false while the job runs, and commits the result once the job has finished', () => {
+  test('with a background compactor, doBackgroundWork() returns false while the job runs, and commits the result once the job has finished', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     const store = openStore(fs, TINY_OPTIONS, compactor);
@@ -434,7 +438,7 @@ describe('compaction', () => {
     expectFilesMatchManifest(fs);
   });
 
-  test('in the background: a job that ends after the tree was replaced or closed changes nothing and leaves no files', () => {
+  test('with a background compactor, a job that finishes after the tree was replaced or closed changes nothing and leaves no files', () => {
     for (const kind of ['install', 'close'] as const) {
       const fs = newDisk();
       const compactor = new ManualCompactor(fs);
@@ -450,7 +454,7 @@ describe('compaction', () => {
       else store.close();
       compactor.runPendingJobs();
       if (kind === 'install') {
-        finishWork(store.engine);
+        finishBackgroundWork(store.engine);
         expect(readContents(store)).toEqual(readContents(sender));
         store.close();
       }
@@ -458,7 +462,7 @@ describe('compaction', () => {
     }
   });
 
-  test('in the background: the file numbers of a job are not reused after a restart', () => {
+  test('with a background compactor, the file numbers reserved for a job are not reused after a restart', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     let store = openStore(fs, TINY_OPTIONS, compactor);
@@ -478,7 +482,7 @@ describe('compaction', () => {
     for (let index = 3; index < 8; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       saveCheckpoint(store, { index, term: 1 });
-      finishWork(store.engine);
+      finishBackgroundWork(store.engine);
     }
     const contents = readContents(store);
     store.close();

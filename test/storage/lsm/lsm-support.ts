@@ -1,4 +1,7 @@
-/** Helpers for the tests of the LSM tree, including unusual size options and checks of its directory. */
+/**
+ * Helpers for the tests of the LSM tree. They create stores with very small or random size limits, and check which files a store
+ * keeps.
+ */
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -22,8 +25,8 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { tidyStore } from '../../support/tidy-store.ts';
-import { FullHistoryEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
+import { removeOrphansOrClose } from '../../support/remove-orphans.ts';
+import { FullHistoryEngine, VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';
 
@@ -34,26 +37,26 @@ export const TINY_OPTIONS: LsmOptions = {
   tableBytesMax: 600,
   blockBytes: 128,
   cacheBytesMax: 4096,
-  level0Tables: 2,
+  level0CompactionTrigger: 2,
   level0TablesMax: 6,
   level1Bytes: 1500,
-  levelFactor: 3,
+  levelSizeMultiplier: 3,
   openTablesMax: 3,
 };
 
-/** Generates sizes that range from extreme to realistic. */
+/** Generates options whose size limits range from extremely small to realistic. */
 export function randomOptions(random: Random): LsmOptions {
-  const level0Tables = random.int(1, 4);
+  const level0CompactionTrigger = random.int(1, 4);
   return {
     memtableBytesMax: random.int(400, 40_000),
     tableBytesMax: random.int(1, 6000),
     blockBytes: random.int(64, 4096),
     bloomBitsPerKey: random.int(1, 12),
     cacheBytesMax: random.chance(0.3) ? 0 : random.int(0, 100_000),
-    level0Tables,
-    level0TablesMax: level0Tables + random.int(1, 5),
+    level0CompactionTrigger,
+    level0TablesMax: level0CompactionTrigger + random.int(1, 5),
     level1Bytes: random.int(1, 10_000),
-    levelFactor: random.int(2, 10),
+    levelSizeMultiplier: random.int(2, 10),
     openTablesMax: random.int(1, 10),
   };
 }
@@ -66,7 +69,7 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTIONS, compactor?: Compactor): LsmStore {
-  return tidyStore(openWithOrphans(fs, options, compactor));
+  return removeOrphansOrClose(openWithOrphans(fs, options, compactor));
 }
 
 /**
@@ -94,7 +97,7 @@ export function captureFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   );
 }
 
-/** Lists the files that the manifest allows in the directory. The store must be closed. */
+/** Lists the files that the directory should contain according to the manifest. The store must be closed. */
 export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
@@ -153,7 +156,7 @@ export class ManualCompactor implements Compactor {
   }
 }
 
-/** Creates the description of a table, for tests that need no files. */
+/** Creates the metadata of a table, for tests that need no files. */
 export function createTableMeta(number: number, overrides: Partial<TableMeta> = {}): TableMeta {
   return {
     number,
@@ -177,7 +180,7 @@ export type LsmStats = Extract<EngineStats, { readonly kind: 'lsm' }>;
 
 export function getLsmStats(store: LsmStore): LsmStats {
   const { stats } = store.engine;
-  return stats.kind === 'lsm' ? stats : expect.fail('not a tree');
+  return stats.kind === 'lsm' ? stats : expect.fail('the engine is not an LSM engine');
 }
 
 export function countTablesPerLevel(store: LsmStore): readonly number[] {
@@ -197,7 +200,7 @@ export function createFilledStore(
   for (let index = 1; index <= rounds; index++) {
     writeRandomVersions(writer, random, { count: 60, keys });
     saveCheckpoint(store, { index, term: 1 }, [`state ${index}`]);
-    finishWork(store.engine);
+    finishBackgroundWork(store.engine);
   }
   return { fs, store, model, writer, random, index: rounds };
 }

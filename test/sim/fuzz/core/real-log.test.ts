@@ -1,10 +1,13 @@
-/** Tests that the real log on a simulated disk and its model have the same state after the same writes and restarts. */
+/**
+ * Tests that the production log store, running on a simulated disk, has the same state as the fuzzer's in-memory model of it
+ * after the same writes and restarts.
+ */
 import { describe, expect, it } from 'vitest';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
 import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
-import { compareLogs, adoptLog } from '../../../../src/sim/fuzz/core/recovery-check.ts';
+import { compareLogs, syncModelAfterPowerCut } from '../../../../src/sim/fuzz/core/recovery-check.ts';
 import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
@@ -15,11 +18,14 @@ import type { Write } from '../../../../src/raft/messages.ts';
 import { scaleIterations } from '../../../support/iterations.ts';
 import { LONG } from '../../../support/long.ts';
 
-/** The node is the only voter, so everything on its disk may be committed. */
+/** The node is the only voter, so any entry on its disk can count as committed. */
 const initialConfig = bootstrapConfig([1]);
 const WRITE_COUNT = 60;
 
-/** A node that writes the entries of randomly generated leaders, both to the model disk and to the real log. */
+/**
+ * A follower that receives random entries from a series of imaginary leaders. It writes them both to the model and to the real
+ * log.
+ */
 class Follower {
   readonly node: Replica = new Replica(1, initialConfig);
   readonly realLog: RealLog;
@@ -35,7 +41,7 @@ class Follower {
     this.node.disk.realLog = this.realLog;
   }
 
-  /** Gives the disk a write with new entries. The entries of a new leader often replace existing ones. */
+  /** Submits a write with new entries to the disk. The entries of a new leader often replace existing ones. */
   write(): void {
     const { disk, memoryLog } = this.node;
     const random = this.#random;
@@ -59,7 +65,7 @@ class Follower {
     while (disk.pendingCount > 0) disk.syncOldest();
   }
 
-  /** Saves a checkpoint of a durable entry, and compacts the log before it. */
+  /** Saves a snapshot at a random durable index, and compacts the log up to that index. */
   compact(): void {
     const { disk, memoryLog } = this.node;
     const { snapshot, log } = disk;
@@ -77,7 +83,7 @@ class Follower {
   restart(): void {
     const { node } = this;
     this.realLog.cutPower(node.disk.listPendingUpTo(Infinity));
-    adoptLog(node, this.realLog, this.checker);
+    syncModelAfterPowerCut(node, this.realLog, this.checker);
     node.disk.dropPending();
     node.memoryLog = node.disk.log.copy();
     this.#term = Math.max(this.#term, node.disk.hardState.term) + 1;
@@ -98,7 +104,7 @@ function runRandomWrites(seed: string, hooksUnderTest = SAFETY_HOOKS): void {
     if (random.chance(0.7)) follower.sync();
     if (random.chance(0.2)) follower.compact();
     if (random.chance(0.1)) follower.restart();
-    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.realLog.tryRestart());
+    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.realLog.recoverFromDiskCopy());
   }
 }
 
@@ -107,7 +113,7 @@ describe('the model of the log', () => {
     for (let seed = 1; seed <= scaleIterations(100); seed++) runRandomWrites(`real log ${seed}`);
   });
 
-  it.each(['truncates-only-in-memory', 'never-syncs'])('differs from a log with a broken safety hook: %s', (name) => {
+  it.each(['truncates-only-in-memory', 'never-syncs'])('differs from a log that has the injected bug %s', (name) => {
     const { safetyHooks } = mutantRegistry(name);
     expect(() => {
       for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
@@ -118,7 +124,7 @@ describe('the model of the log', () => {
     const follower = new Follower('bad');
     while (follower.node.memoryLog.lastIndex < 2) follower.write();
     follower.sync();
-    const { hardState, entries } = follower.realLog.tryRestart();
+    const { hardState, entries } = follower.realLog.recoverFromDiskCopy();
     const differentEntry = makeEntry({
       index: 1,
       term: 1,
@@ -140,8 +146,8 @@ function createEntry(index: number, term: number): Entry {
 }
 
 /** The core and the log once had the following bugs. The fuzzer's `log` profile exists to find bugs like them. */
-describe('the comparison detects a log', () => {
-  it('that keeps old entries before a snapshot that conflicts with them', () => {
+describe('the comparison with the model detects a log', () => {
+  it('that keeps old entries after installing a snapshot that conflicts with them', () => {
     const { node, realLog } = new Follower('tail');
     const { disk } = node;
     const mark = { acceptedTerm: 2, index: 6 };
@@ -154,10 +160,10 @@ describe('the comparison detects a log', () => {
     disk.submit(write, { position, hash: 1, config: initialConfig });
     expect(realLog.write(disk.listPendingUpTo(2))).toBe(true);
     while (disk.pendingCount > 0) disk.syncOldest();
-    expect(() => compareLogs(node, realLog.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
+    expect(() => compareLogs(node, realLog.recoverFromDiskCopy())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
-  it('that stores a commit index before its entries', () => {
+  it('whose stored commit index points to an entry that is not committed', () => {
     const { node, realLog, checker } = new Follower('commit');
     const append = { after: 0, entries: [createEntry(1, 1)] };
     const write = {
@@ -173,28 +179,26 @@ describe('the comparison detects a log', () => {
     node.disk.syncOldest();
     realLog.cutPower([]);
     realLog.recoveredState = { ...realLog.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, realLog, checker)).toThrow('its commit index is 1, but that entry is not committed');
+    expect(() => syncModelAfterPowerCut(node, realLog, checker)).toThrow(
+      'its commit index is 1, but that entry is not committed',
+    );
   });
 });
 
 describe('runLog()', () => {
-  it(
-    'is deterministic, and finds no violation in correct cores with correct logs',
-    { ...LONG, timeout: 180_000 },
-    () => {
-      for (let seed = 1; seed <= scaleIterations(30); seed++) {
-        const { report, failure } = runLog({ seed }, mutantRegistry);
-        expect(failure, `seed ${seed}`).toBeUndefined();
-        if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
-      }
-    },
-  );
+  it('is deterministic, and finds no violation if no bug is injected', { ...LONG, timeout: 180_000 }, () => {
+    for (let seed = 1; seed <= scaleIterations(30); seed++) {
+      const { report, failure } = runLog({ seed }, mutantRegistry);
+      expect(failure, `seed ${seed}`).toBeUndefined();
+      if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
+    }
+  });
 
   it.each([
     ['truncates-only-in-memory', 12],
     ['never-syncs', 1],
     ['directory-without-sync', 1],
-  ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, firstSeed) => {
+  ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (broken, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
     expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);
   });

@@ -4,11 +4,11 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Chromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
-import { makeLongWhere } from '../../support/long.ts';
+import { markLongIfTitleMatches } from '../../support/long.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
-describe('from a web server', NEEDS_CHROMIUM, () => {
+describe('the page, when it is loaded from a web server', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
   let charsetSuffix = '';
   const server = createServer(({ url = '' }, response) => {
@@ -28,8 +28,8 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
 
   // Apache's AddDefaultCharset declares a charset for every page.
   test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
-    'the page works with the content type text/html%s',
-    makeLongWhere(/text\/html$|ISO/),
+    'works with the content type text/html%s',
+    markLongIfTitleMatches(/text\/html$|ISO/),
     async (suffix) => {
       charsetSuffix = suffix;
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the server listens on a TCP port
