@@ -9,7 +9,7 @@ const READ_MODES: readonly (readonly [string, ClusterOptions])[] = [
   ['with a leader lease', { leaseReads: true }],
 ];
 
-describe.each(READ_MODES)('a read %s', markLongIfTitleMatches(/quorum/), (_, options) => {
+describe.each(READ_MODES)('a read %s', markLongIfTitleMatches(/ReadIndex/), (_, options) => {
   test('sees earlier writes at every node, even after the leader is gone', async () => {
     await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
     const writer = cluster.client();

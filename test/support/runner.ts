@@ -20,6 +20,27 @@ function selectTasks(tasks: readonly RunnerTask[], wantsLong: boolean): RunnerTa
   });
 }
 
+/** Lists the tests and suites that were given a pattern. Those that only inherit the pattern of their suite are left out. */
+function listMarkedTasks(tasks: readonly RunnerTask[], inheritedPattern?: string): RunnerTask[] {
+  return tasks.flatMap((task) => {
+    const pattern = task.meta.longTitlePattern;
+    const markedChildren = task.type === 'test' ? [] : listMarkedTasks(task.tasks, pattern);
+    return pattern === undefined || pattern === inheritedPattern ? markedChildren : [task, ...markedChildren];
+  });
+}
+
+/** Throws if a pattern matches none of the variants that carry it. Otherwise, rewording a title could silently remove a mark. */
+function checkPatternsMatch(file: RunnerTestFile): void {
+  const markedTasks = listMarkedTasks(file.tasks);
+  for (const pattern of new Set(markedTasks.flatMap(({ meta }) => meta.longTitlePattern ?? []))) {
+    const titles = markedTasks.filter(({ meta }) => meta.longTitlePattern === pattern).map(({ name }) => name);
+    if (!titles.some((title) => new RegExp(pattern).test(title)))
+      throw new Error(
+        `${file.name}: markLongIfTitleMatches(/${pattern}/) matches none of these titles:\n${titles.join('\n')}`,
+      );
+  }
+}
+
 export default class LongTestFilterRunner extends TestRunner {
   /** Vitest sets this to the function that reports the collected tests. */
   declare onCollected: (files: RunnerTestFile[]) => Promise<void>;
@@ -32,6 +53,7 @@ export default class LongTestFilterRunner extends TestRunner {
     const report = this.onCollected;
     this.onCollected = (files) => {
       this.onCollected = report;
+      checkPatternsMatch(file);
       file.tasks = selectTasks(file.tasks, mode === 'long');
       return report(files);
     };

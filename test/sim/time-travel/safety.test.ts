@@ -134,7 +134,7 @@ describe('a mutant with one Raft rule switched off', () => {
     ],
   ])(
     '%s violates %s, and the same script on correct nodes does not',
-    markLongIfTitleMatches(/commits-one-short|trusts-one-peer|repeats-retries/),
+    markLongIfTitleMatches(/commits-one-short|trusts-one-peer|applies-retries-twice/),
     async (mutantName, property, nodes, script, causeMessageName) => {
       const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
       await withExecutor({ ...setup, broken: mutantName }, async (executor) => {
