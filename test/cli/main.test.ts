@@ -23,7 +23,8 @@ describe('help', () => {
     for (const line of ['help', '--help', '-h']) {
       const { code, out, err } = await runCommandLine(line);
       expect({ code, err }).toEqual({ code: 0, err: '' });
-      for (const [name, summary] of CLI_COMMANDS) expect(out).toMatch(new RegExp(`^  ${name} +${summary}$`, 'm'));
+      const rows = out.split('\n').map((row) => row.split(/ {2,}/));
+      for (const [name, summary] of CLI_COMMANDS) expect(rows).toContainEqual(['', name, summary]);
     }
   });
 
