@@ -132,7 +132,7 @@ describe('assignIds()', () => {
       own: 'a:1',
       peers: ['2=b:1'],
       id: undefined,
-      message: /need --id/,
+      message: /--id is required/,
     },
     {
       problem: 'a malformed peer address',

@@ -35,20 +35,20 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
   // and 6 `heartbeat`. In `forward` and `forwarded`, the third number is the tag of the request or reply: 1 is `write`, and 8
   // `error`. The last column is the reason for the rejection. The next test has valid versions of these frames.
   it.each<[string, readonly RawField[], string]>([
-    ['no fields', [], '1 items are too many'],
+    ['no fields', [], 'too many items (1)'],
     ['an unknown envelope', [99, 1, 2, 3], 'kind is 0x63'],
     ['an unknown message', [1, 99, 0, 1, 2, 5], 'kind is 0x63'],
     ['a missing field', [1, 6, 0, 1, 2, 5, 9], 'an unterminated number'],
-    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0], 'bytes after its end'],
+    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0], 'unexpected trailing bytes'],
     ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2], 'flags are 0x2'],
     ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4], 'flags are 0x2'],
     [
       'bytes that are not log entries',
       [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3],
-      'entries that cannot be read',
+      'the log entries are malformed',
     ],
     ['entries whose indexes do not continue from `prev`', [1, 3, 1, 2, 5, 9, 4, ENTRY.encoded, 9, 3], 'follow prev'],
-    ['a length that exceeds the remaining bytes', [9, 1, 1, { count: 5 }, 1, 2, 3, 4], '5 items are too many'],
+    ['a length that exceeds the remaining bytes', [9, 1, 1, { count: 5 }, 1, 2, 3, 4], 'too many items (5)'],
     ['an unknown error code', [10, 1, 8, 0, 99, ''], 'an unknown enum value'],
     ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL], 'beyond totalBytes'],
     [
@@ -57,12 +57,8 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
       'beyond totalBytes',
     ],
     ['an unknown outcome of a snapshot transfer', [8, 5, 3, 4], 'an unknown enum value'],
-    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2], '3 items are too many'],
-    [
-      'a list that announces four billion items',
-      [2, 'c', { count: 0xffff_ffff }, 1, 2],
-      '4294967295 items are too many',
-    ],
+    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2], 'too many items (3)'],
+    ['a list that announces four billion items', [2, 'c', { count: 0xffff_ffff }, 1, 2], 'too many items (4294967295)'],
   ])('rejects %s', (_, fields, reason) => {
     const frame = encodeRawFrame(...fields);
     expect(ENVELOPES_CODEC.decodeIfValid(frame)).toBeUndefined();
@@ -85,11 +81,11 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
     ['an empty frame', [], 'an unterminated number'],
     ['a frame that ends after its tag', [ENVELOPES_TAG], 'cut short'],
     ['a frame with the tag of another protocol version', [0x31, 0, 0, 0, 0], '49 is out of range'],
-    ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0], 'bytes after its end'],
+    ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0], 'unexpected trailing bytes'],
     [
       'a frame that announces four billion envelopes',
       [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff],
-      '4294967295 items are too many',
+      'too many items (4294967295)',
     ],
     ['an envelope for a shard other than 0', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3], '1 is out of range'],
     ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3], 'shortest form'],

@@ -291,7 +291,7 @@ describe('the database file of an etcd member', () => {
 
   test.each([
     [/compressed with gzip; unpack it first/, gzipSync(database)],
-    [/for a file from `export`, use `oxide-kv import`/, encodeUtf8('{"key":"a","value":"1"}\n')],
+    [/for a file written by `export`, use `oxide-kv import`/, encodeUtf8('{"key":"a","value":"1"}\n')],
     [/the file was truncated/, database.subarray(0, -4096)],
     [/a key created at 6/, buildDatabaseWith({ createRevision: 6 })],
     [/a key created at 0/, buildDatabaseWith({ createRevision: 0 })],

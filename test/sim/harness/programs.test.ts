@@ -145,6 +145,6 @@ test('a deadlock is reported with the events that led to it', async () => {
     const ben = spawn('ben', ({ client }) => lockInOrder('b', 'a')(client));
     await Promise.all([anna.done, ben.done]);
   });
-  expect(error.message).toMatch(/^A run does not end/);
+  expect(error.message).toMatch(/^A run did not finish in time/);
   expect(error.message).toMatch(/anna +locks a/);
 });

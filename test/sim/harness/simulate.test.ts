@@ -190,7 +190,7 @@ test(
         for (;;) await sleep(1);
       }).done;
     });
-    expect(error.message).toMatch(/^A run does not end/);
+    expect(error.message).toMatch(/^A run did not finish in time/);
   },
 );
 

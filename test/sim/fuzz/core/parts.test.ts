@@ -149,7 +149,7 @@ describe('RequestTracker', () => {
       'which was sent to n1',
     );
     expect(() => requests.recordOutcome(1, createCommittedOutcome(id2, 6), createCommittedIdLookup({ 6: 9 }))).toThrow(
-      'where 9 is',
+      'the proposal committed at that index is 9',
     );
     expect(() =>
       requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, createCommittedIdLookup({})),
