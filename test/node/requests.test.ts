@@ -71,20 +71,16 @@ describe('RequestTracker on a leader', () => {
     expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
 
-  test(
-    'handles more committed but unapplied proposals than PENDING_MAX, as happens while a long log is replayed',
-    LONG,
-    () => {
-      const fixture = new RequestFixture();
-      for (const nowMs of [0, 1000]) {
-        const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
-        fixture.dispatch(nowMs, SELF, true);
-        for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
-        fixture.tracker.expire(nowMs + 1000);
-      }
-      expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
-    },
-  );
+  test('handles more than PENDING_MAX committed but unapplied proposals, as during a long replay', LONG, () => {
+    const fixture = new RequestFixture();
+    for (const nowMs of [0, 1000]) {
+      const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
+      fixture.dispatch(nowMs, SELF, true);
+      for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
+      fixture.tracker.expire(nowMs + 1000);
+    }
+    expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
+  });
 
   test('serves a read from the current state once the read index is applied', () => {
     const fixture = new RequestFixture();
@@ -329,22 +325,19 @@ describe('RequestTracker on a follower', () => {
 });
 
 describe('Requests whose leader changes while they are forwarded', () => {
-  test.each([SESSION_PUT, OPEN_SESSION])(
-    'a $kind request that is safe to retry is sent to the new leader',
-    (request) => {
-      const fixture = new RequestFixture();
-      const id = fixture.submit(request);
-      fixture.dispatch(0, N2, false);
-      expect(fixture.dispatch(1, undefined, false).forwards).toEqual([]);
-      expect(fixture.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
-      // The old leader's response is late, and refers to an earlier attempt.
-      fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 3);
-      expect(fixture.outcome).toBeUndefined();
-      fixture.tracker.onForwardedReply(3, id, { kind: 'ok', index: 4 }, 4);
-      fixture.serveReads(createMachine(4), () => 4);
-      expect(fixture.outcome).toBe('ok');
-    },
-  );
+  test.each([SESSION_PUT, OPEN_SESSION])('a retryable $kind request is sent to the new leader', (request) => {
+    const fixture = new RequestFixture();
+    const id = fixture.submit(request);
+    fixture.dispatch(0, N2, false);
+    expect(fixture.dispatch(1, undefined, false).forwards).toEqual([]);
+    expect(fixture.dispatch(2, N3, false).forwards).toEqual([{ to: 3, id, request }]);
+    // The old leader's response is late, and refers to an earlier attempt.
+    fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 3);
+    expect(fixture.outcome).toBeUndefined();
+    fixture.tracker.onForwardedReply(3, id, { kind: 'ok', index: 4 }, 4);
+    fixture.serveReads(createMachine(4), () => 4);
+    expect(fixture.outcome).toBe('ok');
+  });
 
   test('a write without a session is not resent, and fails with `unknown` unless the old leader responds in time', () => {
     const fixture = new RequestFixture();
