@@ -29,8 +29,8 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   mutant(
     'validates only the keys that it writes, which allows write skew',
-    'part.compares.push(compareModRevision(key, revision));',
-    'part.compares.push(...(writes.has(key) ? [compareModRevision(key, revision)] : []));',
+    'part.compares.push(createModRevisionCompare(key, revision));',
+    'part.compares.push(...(writes.has(key) ? [createModRevisionCompare(key, revision)] : []));',
     'write skew',
   ),
   mutant(
@@ -41,7 +41,7 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   mutant(
     'rolls back an expired lock without writing "aborted" to the coordinator record',
-    'await this.#executeTxn(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]));',
+    'await this.#executeTxn(id.home, createTxn([createModRevisionCompare(record.key, record.modRevision)], [abortPut]));',
     "return 'aborted';",
     'two conflicting transfers',
   ),
@@ -91,14 +91,14 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
   mutant(
     'deletes a coordinator record that is still in use',
-    'createTxn([compareModRevision(key, revision)], [createDelete(key)])',
+    'createTxn([createModRevisionCompare(key, revision)], [createDelete(key)])',
     'createTxn([], [createDelete(key)])',
     'a concurrent sweep',
   ),
   mutant(
     'locks keys before its coordinator record exists',
-    'const { revision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);',
-    'const revision = 0;',
+    'const { revision: recordRevision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);',
+    'const recordRevision = 0;',
     'two conflicting transfers',
   ),
 ];
