@@ -54,7 +54,7 @@ test(
       expect(server.out).not.toContain('cannot sync');
       expect(await runCli(command, { env })).toMatchObject({
         exitStatus: 1,
-        err: expect.stringContaining(`it was in use by process ${server.child.pid}, and this machine cannot see`),
+        err: expect.stringContaining(`it was in use by process ${server.child.pid}, and this machine cannot tell`),
       });
       expect(await server.stop()).toMatchObject({ exitStatus: 0 });
     }

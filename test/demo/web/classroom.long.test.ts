@@ -68,7 +68,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await ben.reload();
     await clickChoice(ben, 0);
     await ben.goto(`${server.urls[0]}#free`);
-    await teacher.getByText('1 outside the tour').waitFor();
+    await teacher.getByText('1 in free play').waitFor();
     expect(await readVotes()).toEqual(expectedVotes);
     expect(await votesRegion.innerText()).toContain('2 of 2 have answered');
 

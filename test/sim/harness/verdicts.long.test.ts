@@ -46,7 +46,9 @@ test.each<[string, Body]>([
     },
   ],
 ])('warns that a spawned process was not tested if the test %s', async (_, body) => {
-  expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(/^[^\n]* ends before anna could[^\n]*$/);
+  expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(
+    /^[^\n]* returned before anna could[^\n]*$/,
+  );
 });
 
 test.each<[string, Body]>([
