@@ -110,7 +110,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
         cluster: identity.clusterName,
         engine,
         epochMs,
-        newIncarnation: () => crypto.randomUUID(),
+        createDirectoryId: () => crypto.randomUUID(),
       });
       await runInterruptibly(work, signal, showProgress);
     }

@@ -40,11 +40,11 @@ export class BootIds {
    *
    * @throws StorageError
    */
-  constructor(fs: FileSystem, directory: string, run: number) {
+  constructor(fs: FileSystem, directory: string, runId: number) {
     this.#fs = fs;
     this.#directory = directory;
     const previousBootIds = readBootIds(fs, directory);
-    const bootId = { generation: (previousBootIds.at(-1)?.generation ?? 0) + 1, age: 0, run };
+    const bootId = { bootCount: (previousBootIds.at(-1)?.bootCount ?? 0) + 1, progressCounter: 0, runId };
     const [oldestBootId, ...newerBootIds] = previousBootIds;
     const isCreated = previousBootIds.length < BOOT_IDS_MAX && this.#tryCreateFile(bootId, oldestBootId === undefined);
     if (!isCreated && oldestBootId !== undefined) this.#rename(oldestBootId, bootId);
@@ -57,10 +57,11 @@ export class BootIds {
    * directory, or if the directory cannot be read.
    */
   get isCurrentIdOnDisk(): boolean {
-    const { run } = defined(this.all.at(-1), 'current boot id');
+    const { runId } = defined(this.all.at(-1), 'current boot id');
     const bootIdsOnDisk = readBootIds(this.#fs, this.#directory);
-    const isSuperseded = bootIdsOnDisk.some((bootId) => bootId.run === run) && bootIdsOnDisk.at(-1)?.run !== run;
-    if (!isSuperseded) return bootIdsOnDisk.at(-1)?.run === run;
+    const isSuperseded =
+      bootIdsOnDisk.some((bootId) => bootId.runId === runId) && bootIdsOnDisk.at(-1)?.runId !== runId;
+    if (!isSuperseded) return bootIdsOnDisk.at(-1)?.runId === runId;
     throw new StorageError(
       `Another process has started on "${this.#directory}", whose lock was removed. This process stops, because only one process may write to the directory`,
     );
@@ -79,7 +80,7 @@ export class BootIds {
    */
   incrementCounter(nowMs: number, lastIndex: LogIndex): void {
     const currentBootId = defined(this.all.at(-1), 'current boot id');
-    const updatedBootId = { ...currentBootId, age: currentBootId.age + 1 };
+    const updatedBootId = { ...currentBootId, progressCounter: currentBootId.progressCounter + 1 };
     this.#rename(currentBootId, updatedBootId);
     this.all = [...this.all.slice(0, -1), updatedBootId];
     this.#lastIncrement = { atMs: nowMs, lastIndex };
@@ -101,16 +102,18 @@ export class BootIds {
     this.#fs.rename(this.#getPath(from), this.#getPath(to));
   }
 
-  #getPath({ generation, age, run }: BootId): string {
-    return `${this.#directory}/life.${generation}.${age}.${run}`;
+  #getPath({ bootCount, progressCounter, runId }: BootId): string {
+    return `${this.#directory}/life.${bootCount}.${progressCounter}.${runId}`;
   }
 }
 
 /** Reads the boot ids of the data directory at `path`, oldest first. */
 export function readBootIds(fs: FileSystem, path: string): readonly BootId[] {
   const bootIds = fs.list(path).flatMap((name) => {
-    const [, generation, age, run] = FILE_NAME_PATTERN.exec(name) ?? [];
-    return generation === undefined ? [] : [{ generation: Number(generation), age: Number(age), run: Number(run) }];
+    const [, bootCount, progressCounter, runId] = FILE_NAME_PATTERN.exec(name) ?? [];
+    return bootCount === undefined
+      ? []
+      : [{ bootCount: Number(bootCount), progressCounter: Number(progressCounter), runId: Number(runId) }];
   });
-  return bootIds.toSorted((a, b) => a.generation - b.generation);
+  return bootIds.toSorted((a, b) => a.bootCount - b.bootCount);
 }

@@ -61,7 +61,7 @@ export interface NodeOptions {
   /** The name of the cluster. A peer that presents another name is rejected. */
   readonly cluster: string;
   /** The id of the data directory. A wiped directory gets a new id. */
-  readonly incarnation: string;
+  readonly dataDirectoryId: string;
   /** An existing data directory, locked by the caller. */
   readonly directory: string;
   readonly raft?: Partial<RaftConfig>;

@@ -85,7 +85,7 @@ export interface HelloResult {
 
 export interface HandshakeOptions extends Pick<
   NodeOptions,
-  'id' | 'voters' | 'addresses' | 'cluster' | 'incarnation' | 'directory'
+  'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'directory'
 > {
   readonly fs: FileSystem;
   /** Returns the storage engine, which is known only once the directory is open. */
@@ -234,13 +234,13 @@ export class Handshakes {
       kind: 'hello',
       cluster: this.#options.cluster,
       initialMembers: this.initialMembers,
-      incarnation: this.#options.incarnation,
+      dataDirectoryId: this.#options.dataDirectoryId,
       bootIds: this.bootIds.all,
       addedAtIndex: this.#ownAddedAtIndex,
       client: clientAddress,
       address: this.#options.addresses?.get(this.#options.id) ?? '',
       engine: this.#options.getEngineKind(),
-      acceptedRunId: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
+      acceptedRunId: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).runId : 0,
       isConfirmed: peer?.hasAcceptedOurHello ?? false,
       receiverMembershipIndex: peer?.addedAtIndex ?? (this.#isConfigCommitted ? this.#configIndex : 0),
     };
@@ -322,7 +322,7 @@ export class Handshakes {
     const isNew = reason !== undefined && reason !== peer.loggedSentRejectionReason;
     peer.sentRejectionReason = reason ?? '';
     peer.loggedSentRejectionReason = peer.sentRejectionReason;
-    const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
+    const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).runId);
     return { rejection, isAccepted, isNew };
   }
 
@@ -397,9 +397,9 @@ export class Handshakes {
     // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the peer's
     // directory is recorded later.
     if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
-    const { incarnation } = hello;
+    const { dataDirectoryId } = hello;
     const bootId = getCurrentBootId(hello);
-    const presentedDirectory = { since: peer.addedAtIndex, incarnation, ...bootId };
+    const presentedDirectory = { addedAtIndex: peer.addedAtIndex, dataDirectoryId, ...bootId };
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
     // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped voter lacks
     // that record, so it is recognized even on its first connection.
@@ -414,12 +414,12 @@ export class Handshakes {
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
     if (recordedDirectory === undefined) this.#peerStore.record(from, presentedDirectory);
-    else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.incarnation, incarnation))
+    else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.dataDirectoryId, dataDirectoryId))
       return this.#describeWiped(from);
     else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
-    else if (recordedDirectory.run !== bootId.run || recordedDirectory.age !== bootId.age)
+    else if (recordedDirectory.runId !== bootId.runId || recordedDirectory.progressCounter !== bootId.progressCounter)
       this.#peerStore.updateBootId(from, presentedDirectory);
-    if (recordedDirectory?.run !== bootId.run) peer.failureReason = '';
+    if (recordedDirectory?.runId !== bootId.runId) peer.failureReason = '';
     return undefined;
   }
 
@@ -439,10 +439,11 @@ export class Handshakes {
   }
 
   /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
-  #isOutdated(from: NodeId, { addedAtIndex }: Peer, { incarnation, bootIds }: Hello): boolean {
+  #isOutdated(from: NodeId, { addedAtIndex }: Peer, { dataDirectoryId, bootIds }: Hello): boolean {
     const recordedDirectory = addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(from, addedAtIndex);
     return (
-      recordedDirectory?.incarnation === incarnation && !this.#safetyHooks.containsBootId(bootIds, recordedDirectory)
+      recordedDirectory?.dataDirectoryId === dataDirectoryId &&
+      !this.#safetyHooks.containsBootId(bootIds, recordedDirectory)
     );
   }
 

@@ -18,15 +18,25 @@ const PEERS_MAX = 10_000;
 /** The data directory of a member, as identified by its hello. */
 export interface PeerDirectory extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
+  readonly addedAtIndex: LogIndex;
+  /** A wiped directory gets a new id. */
+  readonly dataDirectoryId: string;
+}
+
+/** A {@link PeerDirectory} with the keys that it has in `peers.json`. */
+interface StoredPeer {
+  readonly id: NodeId;
   readonly since: LogIndex;
-  /** The id of the data directory. A wiped directory gets a new id. */
   readonly incarnation: string;
+  readonly generation: number;
+  readonly age: number;
+  readonly run: number;
 }
 
 export const PEERS_FILE_VALIDATOR: Validator<{
   /** The initial members. The property names here are the keys in `peers.json`. */
   readonly founders: readonly NodeId[];
-  readonly peers: readonly (PeerDirectory & { readonly id: NodeId })[];
+  readonly peers: readonly StoredPeer[];
 }> = expectFields({
   founders: expectList(expectNatural(1)),
   peers: expectList(
@@ -61,7 +71,7 @@ export class PeerStore {
     const path = `${directory}/${FILE_NAME}`;
     const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
     this.initialMembers = fileContents?.founders ?? initialMembers.toSorted((a, b) => a - b);
-    this.#peerDirectories = new Map(fileContents?.peers.map(({ id, ...peerDirectory }) => [id, peerDirectory]));
+    this.#peerDirectories = new Map(fileContents?.peers.map((peer) => [peer.id, fromStoredPeer(peer)]));
     if (fileContents === undefined) this.#write();
   }
 
@@ -71,7 +81,7 @@ export class PeerStore {
    */
   getDirectory(id: NodeId, addedAtIndex: LogIndex): PeerDirectory | undefined {
     const peerDirectory = this.#peerDirectories.get(id);
-    return peerDirectory?.since === addedAtIndex ? peerDirectory : undefined;
+    return peerDirectory?.addedAtIndex === addedAtIndex ? peerDirectory : undefined;
   }
 
   /** The members whose directory is known. */
@@ -108,7 +118,23 @@ export class PeerStore {
   }
 
   #write(): void {
-    const peers = [...this.#peerDirectories].map(([id, peerDirectory]) => ({ id, ...peerDirectory }));
+    const peers = [...this.#peerDirectories].map(([id, peerDirectory]) => toStoredPeer(id, peerDirectory));
     writeSealedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.initialMembers, peers });
   }
+}
+
+function fromStoredPeer({ since, incarnation, generation, age, run }: StoredPeer): PeerDirectory {
+  return { addedAtIndex: since, dataDirectoryId: incarnation, bootCount: generation, progressCounter: age, runId: run };
+}
+
+function toStoredPeer(id: NodeId, directory: PeerDirectory): StoredPeer {
+  const { addedAtIndex, dataDirectoryId, bootCount, progressCounter, runId } = directory;
+  return {
+    id,
+    since: addedAtIndex,
+    incarnation: dataDirectoryId,
+    generation: bootCount,
+    age: progressCounter,
+    run: runId,
+  };
 }

@@ -72,8 +72,9 @@ export const SAFETY_HOOKS: SafetyHooks = {
   getLastIndexAfterReplay: (writtenIndex) => writtenIndex,
   isSameDirectory: (recorded, presented) => recorded === presented,
   containsBootId: (bootIds, recorded) =>
-    bootIds.some(({ run, age }) => run === recorded.run && age >= recorded.age) ||
-    (bootIds[0]?.generation ?? 0) > recorded.generation,
+    bootIds.some(
+      ({ runId, progressCounter }) => runId === recorded.runId && progressCounter >= recorded.progressCounter,
+    ) || (bootIds[0]?.bootCount ?? 0) > recorded.bootCount,
   getLeaseCheckMs: (_turnStartMs, nowMs) => nowMs(),
   prepareRequest: (request) => request,
 };

@@ -22,7 +22,7 @@ export interface NodeIdentity {
   readonly cluster: string | undefined;
   readonly nodeId: number;
   /** A random id of the directory. A node that restarts with an empty directory has lost its votes and log, and gets a new id. */
-  readonly incarnation: string;
+  readonly dataDirectoryId: string;
   readonly engine: EngineKind;
 }
 
@@ -101,19 +101,21 @@ export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undef
     throw new StorageError(
       `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${fields.nodeId} from the cluster with the version that wrote it, and delete the directory`,
     );
-  const { cluster, nodeId, incarnation, engine = 'memory' } = fields;
-  return { cluster, nodeId, incarnation, engine };
+  const { cluster, nodeId, incarnation: dataDirectoryId, engine = 'memory' } = fields;
+  return { cluster, nodeId, dataDirectoryId, engine };
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory' } = options;
-  const identity = { cluster, nodeId, incarnation: options.createDirectoryId() };
+  const dataDirectoryId = options.createDirectoryId();
   syncAncestors(fs, path);
   writeSealedJson(fs, path, IDENTITY_NAME, {
-    ...identity,
+    cluster,
+    nodeId,
+    incarnation: dataDirectoryId,
     ...(engine === 'memory' ? {} : { engine }),
   });
-  return { ...identity, engine };
+  return { cluster, nodeId, dataDirectoryId, engine };
 }
 
 function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): void {

@@ -8,13 +8,13 @@ import { type Scenario, type Oracle, Violation } from './oracle.ts';
 const PATH = 'srv/node';
 const LOCK = 'LOCK.7.local.0a1b2c3d.host';
 
-function open(fs: FileSystem, incarnation = 'set by restart'): DataDirectory {
+function open(fs: FileSystem, dataDirectoryId = 'set by restart'): DataDirectory {
   return openDataDirectory({
     fs,
     path: PATH,
     cluster: 'attacked',
     nodeId: 3,
-    createDirectoryId: () => incarnation,
+    createDirectoryId: () => dataDirectoryId,
   });
 }
 
@@ -26,17 +26,17 @@ function checkNoLeftoverFiles(fs: FileSystem): void {
 }
 
 /**
- * Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the incarnation, which
+ * Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the directory id, which
  * is the id that the directory got when it was created.
  */
 function recoverDirectory(fs: FileSystem): string {
-  const storedIncarnation = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
+  const storedDirectoryId = fs.exists(PATH) ? readIdentity(fs, PATH)?.dataDirectoryId : undefined;
   const directory = open(fs);
-  const { incarnation, isNew } = directory;
-  if (isNew !== (storedIncarnation === undefined))
+  const { dataDirectoryId, isNew } = directory;
+  if (isNew !== (storedDirectoryId === undefined))
     throw new Violation('`isNew` does not say whether the directory was created');
   checkNoLeftoverFiles(fs);
-  return incarnation;
+  return dataDirectoryId;
 }
 
 /** Opens the directory and its peer store, and returns the contents of the peer store. */
@@ -48,8 +48,8 @@ function recoverPeerStore(fs: FileSystem): string {
 }
 
 function formatPeers(peerStore: PeerStore): string {
-  const incarnations = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
-  return `${peerStore.initialMembers.join()} ${incarnations.join()}`;
+  const directoryIds = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.dataDirectoryId ?? '-');
+  return `${peerStore.initialMembers.join()} ${directoryIds.join()}`;
 }
 
 /** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */
@@ -63,7 +63,7 @@ function setUpDirectory(fs: CrashFileSystem): void {
   open(fs);
 }
 
-/** Creates the directory. Once `open` has returned, the incarnation must never change. */
+/** Creates the directory. Once `open` has returned, the directory id must never change. */
 function createDirectory(fs: FileSystem, oracle: Oracle): void {
   oracle.addCandidate('set by first start');
   oracle.runWithRetries(() => {
@@ -103,13 +103,15 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
         [2, 0, 'second'.padEnd(700, '.')],
         [4, 17, 'fourth'],
       ] as const;
-      let incarnations = ['-', '-', '-', '-'];
-      for (const [id, since, incarnation] of peers) {
-        incarnations = incarnations.with(id - 1, incarnation);
-        oracle.addCandidate(`1,2,3 ${incarnations.join()}`);
-        oracle.runWithRetries(() => peerStore.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }));
+      let directoryIds = ['-', '-', '-', '-'];
+      for (const [id, addedAtIndex, dataDirectoryId] of peers) {
+        directoryIds = directoryIds.with(id - 1, dataDirectoryId);
+        oracle.addCandidate(`1,2,3 ${directoryIds.join()}`);
+        oracle.runWithRetries(() =>
+          peerStore.record(id, { addedAtIndex, dataDirectoryId, bootCount: 1, progressCounter: 0, runId: 7 }),
+        );
         oracle.markDurable();
-        if (formatPeers(peerStore) !== `1,2,3 ${incarnations.join()}`)
+        if (formatPeers(peerStore) !== `1,2,3 ${directoryIds.join()}`)
           throw new Violation('the peer store lost a record');
       }
     },

@@ -151,7 +151,7 @@ function createIdentityTarget(): FlipTarget {
   openDirectory(fs, cluster);
   const recover = (disk: FileSystem): string => {
     const directory = openDirectory(disk, cluster);
-    return `${directory.cluster} ${directory.incarnation} ${directory.isNew}`;
+    return `${directory.cluster} ${directory.dataDirectoryId} ${directory.isNew}`;
   };
   const path = `${DIRECTORY}/node.json`;
   return {
@@ -170,11 +170,11 @@ function createPeersTarget(): FlipTarget {
   const peerStore = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
   for (const id of ids)
     peerStore.record(id, {
-      since: id > 3 ? id : 0,
-      incarnation: `incarnation ${id}`.padEnd(20, '.'),
-      generation: id,
-      age: 0,
-      run: 7,
+      addedAtIndex: id > 3 ? id : 0,
+      dataDirectoryId: `incarnation ${id}`.padEnd(20, '.'),
+      bootCount: id,
+      progressCounter: 0,
+      runId: 7,
     });
   const recover = (disk: FileSystem): string => {
     const reopenedStore = new PeerStore(disk, DIRECTORY, [9]);

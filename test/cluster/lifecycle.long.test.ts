@@ -96,7 +96,7 @@ describe('Cluster.start() repeated with the same seed', () => {
       readBootIds(new NodeFileSystem(), `${dataDir}/node-1`),
     );
     expect(originalIds?.[0]).toEqual(copyIds?.[0]);
-    expect(originalIds?.[1]?.run).not.toBe(copyIds?.[1]?.run);
+    expect(originalIds?.[1]?.runId).not.toBe(copyIds?.[1]?.runId);
   });
 });
 

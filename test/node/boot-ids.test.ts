@@ -20,32 +20,32 @@ describe('BootIds', () => {
   test('durably adds a boot id at each start', () => {
     let fs = createDisk();
     expect(readBootIds(fs, 'data')).toEqual([]);
-    for (const run of [30, 20, 10]) {
-      expect(new BootIds(fs, 'data', run).all.at(-1)).toMatchObject({ age: 0, run });
-      fs = fs.crash(new Random(run), 'worst');
+    for (const runId of [30, 20, 10]) {
+      expect(new BootIds(fs, 'data', runId).all.at(-1)).toMatchObject({ progressCounter: 0, runId });
+      fs = fs.crash(new Random(runId), 'worst');
     }
-    // A boot id is stored as the name of a file: life.GENERATION.AGE.RUN.
+    // A boot id is stored as the name of a file: life.BOOT_COUNT.PROGRESS_COUNTER.RUN_ID.
     expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
-    expect(readBootIds(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
+    expect(readBootIds(fs, 'data').map(({ bootCount }) => bootCount)).toEqual([1, 2, 3]);
   });
 
   test('keeps the last 64 boot ids', () => {
     const fs = createDisk();
-    for (let run = 1; run <= 100; run++) expect(new BootIds(fs, 'data', run).all.at(-1)?.run).toBe(run);
+    for (let runId = 1; runId <= 100; runId++) expect(new BootIds(fs, 'data', runId).all.at(-1)?.runId).toBe(runId);
     const { all } = new BootIds(fs, 'data', 101);
-    expect(all.map(({ generation }) => generation)).toEqual(Array.from({ length: 64 }, (_, i) => i + 38));
+    expect(all.map(({ bootCount }) => bootCount)).toEqual(Array.from({ length: 64 }, (_, i) => i + 38));
     expect(readBootIds(fs, 'data')).toEqual(all);
   });
 
   test('renames the file of the oldest boot id if the disk is too full to create a new file', () => {
     const fs = createDisk();
-    for (const run of [1, 2]) expect(new BootIds(fs, 'data', run).all).toHaveLength(run);
+    for (const runId of [1, 2]) expect(new BootIds(fs, 'data', runId).all).toHaveLength(runId);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
-    expect(new BootIds(fs, 'data', 3).all.map(({ run }) => run)).toEqual([2, 3]);
-    expect(readBootIds(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
+    expect(new BootIds(fs, 'data', 3).all.map(({ runId }) => runId)).toEqual([2, 3]);
+    expect(readBootIds(fs, 'data').map(({ runId }) => runId)).toEqual([2, 3]);
   });
 
-  test('increments the age counter of the boot id every five minutes, but only while the log grows', () => {
+  test('increments the progress counter of the boot id every five minutes, but only while the log grows', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
     const incrementAgeIfDue = (nowMs: number, lastIndex: number): boolean => {
@@ -58,7 +58,7 @@ describe('BootIds', () => {
     expect(incrementAgeIfDue(5 * MINUTE_MS, 20)).toBe(true);
     expect(incrementAgeIfDue(11 * MINUTE_MS, 20)).toBe(false);
     expect(incrementAgeIfDue(12 * MINUTE_MS, 21)).toBe(true);
-    expect(bootIds.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
+    expect(bootIds.all).toEqual([{ bootCount: 1, progressCounter: 2, runId: 7 }]);
     expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });
 
@@ -67,16 +67,16 @@ describe('BootIds', () => {
       const random = new Random(seed);
       let fs = createDisk();
       const returnedRuns: number[] = [];
-      for (let run = 1; run <= 4; run++) {
+      for (let runId = 1; runId <= 4; runId++) {
         const powerCutCallNumber = fs.callCount + random.int(1, 6);
         fs.intercept = (call) => (call.number === powerCutCallNumber ? { kind: 'powerCut' } : undefined);
         try {
-          const { all } = new BootIds(fs, 'data', run);
+          const { all } = new BootIds(fs, 'data', runId);
           expect(
-            all.map((bootId) => bootId.run),
+            all.map((bootId) => bootId.runId),
             `seed ${seed}`,
           ).toEqual(expect.arrayContaining(returnedRuns));
-          returnedRuns.push(run);
+          returnedRuns.push(runId);
         } catch (error) {
           expect(error).toMatchObject({ name: 'PowerCut' });
         }

@@ -32,7 +32,7 @@ function openHandshakes(
     directory: 'data',
     id: 1,
     cluster: 'test',
-    incarnation: 'one',
+    dataDirectoryId: 'one',
     runId: 5,
     voters: options.voters ?? [1, 2, 3],
     heartbeatMs: 50,
@@ -66,7 +66,7 @@ function remove(node: number): MemberChange {
  * one process.
  */
 function createBootIds(...runs: readonly number[]): readonly BootId[] {
-  return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
+  return runs.map((runId, i) => ({ bootCount: i + 1, progressCounter: 0, runId }));
 }
 
 /** Returns the reason why a hello is rejected, or undefined if it is not. */
@@ -127,8 +127,8 @@ describe('Handshakes', () => {
       kind: 'hello',
       cluster: 'test',
       initialMembers: [1, 2, 3],
-      incarnation: 'one',
-      bootIds: [{ generation: 1, age: 0, run: 5 }],
+      dataDirectoryId: 'one',
+      bootIds: [{ bootCount: 1, progressCounter: 0, runId: 5 }],
       addedAtIndex: 0,
       client: 'here:1',
       address: '',
@@ -257,14 +257,17 @@ describe('Handshakes', () => {
 
   test('rejects a copy of a directory that was made before the last counter increment that this node has seen in the boot id', () => {
     const handshakes = openHandshakes(createDurableDisk());
-    handshakes.handleHello(2, { ...createHello(2), bootIds: [{ generation: 1, age: 3, run: 7 }] });
+    handshakes.handleHello(2, { ...createHello(2), bootIds: [{ bootCount: 1, progressCounter: 3, runId: 7 }] });
     handshakes.onConnected(2);
-    const copiedBootId = { generation: 1, age: 2, run: 7 };
+    const copiedBootId = { bootCount: 1, progressCounter: 2, runId: 7 };
     expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [copiedBootId] })).toBeDefined();
-    const nextBootId = { generation: 2, age: 0, run: 8 };
+    const nextBootId = { bootCount: 2, progressCounter: 0, runId: 8 };
     expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [copiedBootId, nextBootId] })).toBeDefined();
     expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [{ ...copiedBootId, age: 3 }, nextBootId] }),
+      getRejectReason(handshakes, 2, {
+        ...createHello(2),
+        bootIds: [{ ...copiedBootId, progressCounter: 3 }, nextBootId],
+      }),
     ).toBeUndefined();
   });
 
@@ -415,7 +418,9 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.takeDuePeers(0)).toContain(4);
     handshakes.handleHello(4, joiningHello);
     const restarted = openHandshakes(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
-    expect(getRejectReason(restarted, 4, { ...joiningHello, incarnation: 'other' })).toContain('a new data directory');
+    expect(getRejectReason(restarted, 4, { ...joiningHello, dataDirectoryId: 'other' })).toContain(
+      'a new data directory',
+    );
     expect(getRejectReason(restarted, 4, joiningHello)).toBeUndefined();
   });
 

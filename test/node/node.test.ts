@@ -86,7 +86,7 @@ describe('Node with committed entries that the leader lacks', () => {
     expect(solo.node.status().problems).toEqual(['n2 has stopped: its disk failed']);
     solo.deliver(2, {
       ...createHello(2),
-      bootIds: [...createHello(2).bootIds, { generation: 2, age: 0, run: 8 }],
+      bootIds: [...createHello(2).bootIds, { bootCount: 2, progressCounter: 0, runId: 8 }],
     });
     solo.runTurns();
     expect(solo.node.status().problems).toEqual([]);

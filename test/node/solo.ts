@@ -46,7 +46,7 @@ export class SoloNode {
       readonly openStore?: NodeEnv['openStore'];
       readonly segmentBytesMax?: number;
       readonly snapshotEntries?: number;
-      readonly incarnation?: string;
+      readonly dataDirectoryId?: string;
       readonly cluster?: string;
       readonly seed?: number;
       /** The default is nodes 1, 2 and 3. */
@@ -82,7 +82,7 @@ export class SoloNode {
         id: 1,
         voters: options.voters ?? [1, 2, 3],
         cluster: options.cluster ?? 'test',
-        incarnation: options.incarnation ?? 'one',
+        dataDirectoryId: options.dataDirectoryId ?? 'one',
         directory: DIRECTORY,
         requestTimeoutMs: 1000,
         snapshotEntries: options.snapshotEntries ?? 100_000,
@@ -154,14 +154,14 @@ export function createDisk(): CrashFileSystem {
   return fs;
 }
 
-/** Creates the hello of a peer that has already accepted this node. `incarnation` is the id of the peer's data directory. */
-export function createHello(from: number, incarnation = `n${from}`): Extract<Envelope, { readonly kind: 'hello' }> {
+/** Creates the hello of a peer that has already accepted this node. */
+export function createHello(from: number, dataDirectoryId = `n${from}`): Extract<Envelope, { readonly kind: 'hello' }> {
   return {
     kind: 'hello',
     cluster: 'test',
     initialMembers: [1, 2, 3],
-    incarnation,
-    bootIds: [{ generation: 1, age: 0, run: 7 }],
+    dataDirectoryId,
+    bootIds: [{ bootCount: 1, progressCounter: 0, runId: 7 }],
     addedAtIndex: 0,
     client: '',
     address: '',

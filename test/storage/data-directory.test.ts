@@ -43,7 +43,7 @@ describe('DataDirectory', () => {
   test('open() durably creates the directory, its parents and its subdirectories', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
-    expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', isNew: true });
+    expect(directory).toMatchObject({ path: PATH, cluster: 'demo', dataDirectoryId: 'first', isNew: true });
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
@@ -74,7 +74,7 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const reopened = open(fs, { createDirectoryId: () => expect.fail('open() generated a second data directory id') });
-    expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', isNew: false });
+    expect(reopened).toMatchObject({ cluster: 'demo', dataDirectoryId: 'first', isNew: false });
   });
 
   test('open() works on the real file system', () => {
@@ -184,7 +184,7 @@ describe('DataDirectory', () => {
       expect(fs.peekFile(path)).toEqual(bytes);
     }
     fs.overwriteFile(path, intactBytes);
-    expect(open(fs).incarnation).toBe('first');
+    expect(open(fs).dataDirectoryId).toBe('first');
   });
 
   test('readIdentity() returns the cluster and the node that a directory belongs to, without locking it', () => {
@@ -195,7 +195,7 @@ describe('DataDirectory', () => {
     expect(readIdentity(fs, PATH)).toEqual({
       cluster: 'demo',
       nodeId: 1,
-      incarnation: 'first',
+      dataDirectoryId: 'first',
       engine: 'memory',
     });
     expect(fs.list(PATH)).toEqual(filesBefore);
@@ -208,9 +208,9 @@ describe('DataDirectory', () => {
       for (let seed = 0; seed < 12; seed++) {
         const fs = new CrashFileSystem();
         fs.intercept = failNthCall(n, { kind: 'powerCut' });
-        let returnedIncarnation: string | undefined;
+        let returnedDirectoryId: string | undefined;
         try {
-          returnedIncarnation = open(fs).incarnation;
+          returnedDirectoryId = open(fs).dataDirectoryId;
           isDone = true;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
@@ -218,9 +218,9 @@ describe('DataDirectory', () => {
         }
         const crashedFs = fs.crash(new Random(`${n}/${seed}`));
         const reopened = open(crashedFs, { createDirectoryId: () => 'second' });
-        if (returnedIncarnation !== undefined) expect(reopened.incarnation).toBe(returnedIncarnation);
-        expect(open(crashWorstCase(crashedFs), { createDirectoryId: () => 'third' }).incarnation).toBe(
-          reopened.incarnation,
+        if (returnedDirectoryId !== undefined) expect(reopened.dataDirectoryId).toBe(returnedDirectoryId);
+        expect(open(crashWorstCase(crashedFs), { createDirectoryId: () => 'third' }).dataDirectoryId).toBe(
+          reopened.dataDirectoryId,
         );
       }
       if (isDone) break;
@@ -243,7 +243,7 @@ describe('DataDirectory', () => {
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
       const reopened = open(fs, { createDirectoryId: () => 'second' });
-      expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(reopened.incarnation);
+      expect(readIdentity(crashWorstCase(fs), PATH)?.dataDirectoryId).toBe(reopened.dataDirectoryId);
       if (isDone) break;
       expect(n).toBeLessThan(60);
     }

@@ -76,7 +76,12 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   return {
     path,
     format: identity === undefined ? undefined : SEALED_FORMAT,
-    identity,
+    identity: identity && {
+      cluster: identity.cluster,
+      nodeId: identity.nodeId,
+      incarnation: identity.dataDirectoryId,
+      engine: identity.engine,
+    },
     engine: identity?.engine,
     initialMembers: peers?.founders,
     members: findMembers(log, getCheckpointConfig(tree, snapshots)),

@@ -84,6 +84,7 @@ export interface NodeReport {
     | {
         readonly cluster: string | undefined;
         readonly nodeId: number;
+        /** The id of the data directory. */
         readonly incarnation: string;
         readonly engine: EngineKind;
       }

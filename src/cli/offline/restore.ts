@@ -65,7 +65,7 @@ export interface RestoreTarget {
   readonly engine: EngineKind;
   /** The time of the restore, the same for all nodes. */
   readonly epochMs: number;
-  readonly newIncarnation: () => string;
+  readonly createDirectoryId: () => string;
 }
 
 /** Holds an open backup file, which it first verifies and then restores. */
@@ -111,7 +111,7 @@ export class BackupRestorer {
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const backup = this.#backup;
     assert(backup !== undefined, 'Expected verify() to be called before restore()');
-    const { directory: path, nodeId, cluster, engine, newIncarnation: createDirectoryId } = target;
+    const { directory: path, nodeId, cluster, engine, createDirectoryId } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
     openDataDirectory({ fs, path, cluster, nodeId, engine, createDirectoryId });

@@ -128,7 +128,7 @@ export class SimNode {
     assert(this.#node === undefined, 'The node is already running');
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
-    const { incarnation } = openDataDirectory({
+    const { dataDirectoryId } = openDataDirectory({
       fs: this.fs,
       path: DATA_DIRECTORY,
       cluster: plan.cluster,
@@ -157,7 +157,7 @@ export class SimNode {
       },
       flushReplies: () => undefined,
     };
-    const node = new Node(env, { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, incarnation }, nowMs);
+    const node = new Node(env, { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId }, nowMs);
     this.#node = node;
     this.#observer = new NodeObserver(node);
     this.#needsTurn = true;

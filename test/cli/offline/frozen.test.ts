@@ -122,7 +122,7 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
       const solo = new SoloNode({
         fs,
         voters: [1],
-        incarnation: directory.incarnation,
+        dataDirectoryId: directory.dataDirectoryId,
         openStore: (disk, path) => openStore({ fs: disk, directory: path, choice: { kind: directory.engine } }),
       });
       solo.runTurns(10_000);
@@ -150,14 +150,14 @@ test(
   () => {
     const fixture = loadFixture('log-without-budget.json');
     const fs = createDisk(fixture, DIRECTORY);
-    const { incarnation } = openDataDirectory({
+    const { dataDirectoryId } = openDataDirectory({
       fs,
       path: DIRECTORY,
       cluster: undefined,
       nodeId: 1,
       createDirectoryId: () => 'never used',
     });
-    const solo = new SoloNode({ fs, voters: [1], incarnation });
+    const solo = new SoloNode({ fs, voters: [1], dataDirectoryId });
     solo.runTurns(10_000);
     const replies = solo.submit(READ_ALL);
     solo.runTurns();
@@ -185,14 +185,14 @@ test(
 test('a node recovers its vote, log and known peers from the fixture of a cluster member, and can then become leader', () => {
   const fixture = loadFixture('member-memory.json');
   const fs = createDisk(fixture, DIRECTORY);
-  const { incarnation } = openDataDirectory({
+  const { dataDirectoryId } = openDataDirectory({
     fs,
     path: DIRECTORY,
     cluster: 'frozen',
     nodeId: 1,
     createDirectoryId: () => 'never used',
   });
-  const solo = new SoloNode({ fs, cluster: 'frozen', incarnation });
+  const solo = new SoloNode({ fs, cluster: 'frozen', dataDirectoryId });
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
   // Node 2 sends the data directory id that the fixture has recorded for it. Node 3 sends a new one, as if it had lost its data
@@ -200,9 +200,9 @@ test('a node recovers its vote, log and known peers from the fixture of a cluste
   const knownPeerHello = {
     ...createHello(2),
     cluster: 'frozen',
-    incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4',
+    dataDirectoryId: '48e4103f-7b20-4771-acc3-b70eb08636c4',
   };
-  solo.deliver(2, { ...knownPeerHello, bootIds: [{ generation: 1, age: 0, run: 1259498962 }] });
+  solo.deliver(2, { ...knownPeerHello, bootIds: [{ bootCount: 1, progressCounter: 0, runId: 1259498962 }] });
   solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
   solo.runTurns();
   expect([2, 3].map((id) => solo.node.isAccepted(id))).toEqual([true, false]);

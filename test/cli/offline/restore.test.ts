@@ -119,7 +119,7 @@ function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = REST
     cluster: 'new',
     engine,
     epochMs,
-    newIncarnation: () => 'restored',
+    createDirectoryId: () => 'restored',
   };
   runToEnd(restorer.restore(target));
   restorer.close();
@@ -129,7 +129,7 @@ function startNode(fs: CrashFileSystem, engine: EngineKind): SoloNode {
   const solo = new SoloNode({
     fs,
     voters: [1],
-    incarnation: 'restored',
+    dataDirectoryId: 'restored',
     openStore: (disk, directory) => openStore({ fs: disk, directory, choice: { kind: engine } }),
   });
   solo.runTurns(10_000);

@@ -37,11 +37,11 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
     createDirectoryId: () => 'directory1',
   });
   new PeerStore(fs, path, [1, 2, 3]).record(2, {
-    since: 0,
-    incarnation: 'dir-of-n2',
-    generation: 1,
-    age: 0,
-    run: 7,
+    addedAtIndex: 0,
+    dataDirectoryId: 'dir-of-n2',
+    bootCount: 1,
+    progressCounter: 0,
+    runId: 7,
   });
   writeLog(fs, path);
   writeCheckpoint(openStore(fs, path, kind));

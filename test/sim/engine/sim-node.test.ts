@@ -230,8 +230,8 @@ const HELLO = {
   kind: 'hello',
   cluster: 'simulation',
   initialMembers: [1, 2, 3],
-  incarnation: 'n2-1',
-  bootIds: [{ generation: 1, age: 0, run: 7 }],
+  dataDirectoryId: 'n2-1',
+  bootIds: [{ bootCount: 1, progressCounter: 0, runId: 7 }],
   addedAtIndex: 0,
   client: '',
   address: '',
@@ -273,7 +273,7 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
   const sentFrames = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
   const [firstEnvelope] = sentFrames.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
-  const acceptedRunId = firstEnvelope?.kind === 'hello' ? at(firstEnvelope.bootIds, 0).run : 0;
+  const acceptedRunId = firstEnvelope?.kind === 'hello' ? at(firstEnvelope.bootIds, 0).runId : 0;
   expect(node.call(createVoteTurn(7, [{ ...HELLO, acceptedRunId }]))).toMatchObject({
     sentVotes: [{ term: 7, candidate: 2 }],
   });
