@@ -104,7 +104,7 @@ describe('a session', () => {
     const firstResponse = apply(cas);
     expect(firstResponse).toMatchObject({
       index: 3,
-      result: { isUnmet: true, previous: { value: encodeUtf8('then') } },
+      result: { isConditionUnmet: true, previous: { value: encodeUtf8('then') } },
     });
     putInSession(id, 3, 'now');
     expect(apply(cas)).toEqual(firstResponse);

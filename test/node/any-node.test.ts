@@ -181,7 +181,7 @@ test('writes succeed even if their responses together exceed the size of a sessi
   );
   network.runUntil(() => swaps.every(({ outcome }) => outcome !== undefined), 1000);
   expect(swaps.map(({ outcome }) => outcome)).toMatchObject(
-    swaps.map(() => ({ kind: 'done', result: { kind: 'put', isUnmet: true } })),
+    swaps.map(() => ({ kind: 'done', result: { kind: 'put', isConditionUnmet: true } })),
   );
 });
 

@@ -171,7 +171,7 @@ export class KvModel {
     const existing = this.#keyValues.get(put.key);
     const previous = put.prevKv ? existing : undefined;
     if (!isConditionMet(put, existing))
-      return { kind: 'put', revision: this.#getPendingRevision(), previous, isUnmet: true };
+      return { kind: 'put', revision: this.#getPendingRevision(), previous, isConditionUnmet: true };
     // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
     if (put.ignoreValue && decodeSingleKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {

@@ -33,7 +33,7 @@ export function createDeleteReply(index: number, existed: boolean, revision: num
 /** Creates the response to a compare-and-set that found a different value. */
 export function createCasMismatchReply(index: number, actual?: Uint8Array): Reply {
   const previous = actual && createKeyValue('', actual);
-  return { kind: 'done', index, result: { kind: 'put', revision: index, previous, isUnmet: true } };
+  return { kind: 'done', index, result: { kind: 'put', revision: index, previous, isConditionUnmet: true } };
 }
 
 /** Creates the response to {@link createGetRequest}. */

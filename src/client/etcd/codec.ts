@@ -333,5 +333,5 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
   // A conditional put was sent as a nested transaction.
   const [stepResult] = txnResponse.responses;
   if (txnResponse.succeeded && stepResult !== undefined) return decodeStepResult(step, stepResult, revision);
-  return { kind: 'put', revision, previous: undefined, isUnmet: true };
+  return { kind: 'put', revision, previous: undefined, isConditionUnmet: true };
 }

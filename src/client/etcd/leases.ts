@@ -71,7 +71,7 @@ function trackLeaseUse(
       const response = result.responses[i];
       if (response !== undefined) trackLeaseUse(nestedStep, response, unusedLeases);
     }
-  } else if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
+  } else if (step.kind === 'put' && result.kind === 'put' && result.isConditionUnmet !== true) {
     unusedLeases.delete(step.lease);
     const { lease = 0n } = result.previous ?? {};
     if (lease >> 32n === OWN_LEASE_PREFIX && !step.ignoreLease) unusedLeases.add(lease);

@@ -233,7 +233,7 @@ export class WorkloadClient {
     }
     if (action.kind === 'get' && result?.kind === 'get')
       return this.#endRead(pendingOperation, action.key, result.keyValue);
-    if (action.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
+    if (action.kind === 'cas' && result?.kind === 'put' && result.isConditionUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
       this.#endRead(pendingOperation, action.key, result.previous);
       if (this.#lastSeenValues.get(action.key) !== action.expected) return;

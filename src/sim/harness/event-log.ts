@@ -147,7 +147,7 @@ export function formatEvent(event: ProcessEvent): string {
 
 /** Returns whether the condition of an operation did not hold. */
 function isConditionUnmet(result: OperationResult): boolean {
-  return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isUnmet === true;
+  return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isConditionUnmet === true;
 }
 
 /** Returns whether a query reads only a key's revision, as an optimistic transaction does (compare Redis's `WATCH`). */

@@ -106,5 +106,5 @@ export function getStoreOrder(request: Request, reply: Reply): number | undefine
 
 function hasWritten(result: OperationResult | TxnStepResult): boolean {
   if (result.kind === 'txn') return result.responses.some(hasWritten);
-  return result.kind === 'put' ? result.isUnmet !== true : result.kind === 'deleteRange' && result.deleted > 0;
+  return result.kind === 'put' ? result.isConditionUnmet !== true : result.kind === 'deleteRange' && result.deleted > 0;
 }

@@ -60,7 +60,7 @@ export class LockTracker {
     caller: Caller,
     absentKeys: ReadonlySet<string> = new Set(),
   ): void {
-    if (operation.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
+    if (operation.kind === 'put' && result.kind === 'put' && result.isConditionUnmet !== true) {
       const isNew =
         absentKeys.has(operation.key) || (operation.onlyIf !== undefined && operation.onlyIf.value === undefined);
       if (isNew) this.#recordAcquisition(operation, caller);

@@ -157,7 +157,7 @@ function addResult(step: Step, response: Exclude<ClientResponse, 'lost'>): Step 
     case 'delete':
       return { ...step, existed: result?.kind === 'deleteRange' ? result.deleted > 0 : undefined };
     case 'cas':
-      return { ...step, swapped: result?.kind === 'put' && result.isUnmet !== true };
+      return { ...step, swapped: result?.kind === 'put' && result.isConditionUnmet !== true };
     default:
       return unreachable(step);
   }
