@@ -14,7 +14,7 @@ import type { EngineKind } from '../storage/version-engine.ts';
 /** The settings of a node's client port. */
 export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits'> {
   /** The address that is advertised to clients. */
-  readonly client: string;
+  readonly clientAddress: string;
 }
 
 /** The configuration of a node's thread. It is passed by structured cloning. */

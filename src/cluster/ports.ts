@@ -100,8 +100,8 @@ export class ClientPorts {
     }
     this.#reservations.set(id, reservation);
     const { port } = reservation;
-    const client = formatAddress({ host, port });
-    const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, client };
+    const clientAddress = formatAddress({ host, port });
+    const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, clientAddress };
     const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');
     const probes = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
     this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes }) });

@@ -135,7 +135,7 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
     server: {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,
-      client: clientAddr,
+      clientAddress: clientAddr,
       ...omitUndefined({
         connectionsPerAddress: options.connectionsPerAddress,
         tls: options.tls,

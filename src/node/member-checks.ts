@@ -53,7 +53,7 @@ function findAdditionConflict(
   if (rejection !== undefined) return rejection;
   const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
   const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
-  const announcedAddress = hello?.address ?? '';
+  const announcedAddress = hello?.peerAddress ?? '';
   const remedy =
     announcedAddress === '' ? `${formatCommand('ADDR')} with the --addr of that node` : formatCommand(announcedAddress);
   const { addresses } = raft.log.config;

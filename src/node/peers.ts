@@ -58,7 +58,9 @@ export class Peers {
 
   /** Returns the address of a node's client port, or an empty string if it is unknown. */
   getClientAddress(id: NodeId): string {
-    return id === this.#node.options.id ? this.#clientAddress : (this.#node.handshakes.getHello(id)?.client ?? '');
+    return id === this.#node.options.id
+      ? this.#clientAddress
+      : (this.#node.handshakes.getHello(id)?.clientAddress ?? '');
   }
 
   /** Returns the leader hint for clients, or undefined if `leader` is 0. */

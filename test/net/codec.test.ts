@@ -216,7 +216,7 @@ const MESSAGES: readonly Message[] = [
 const SNAPSHOT_PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
   kind: 'snapshotPart',
   term: 5,
-  transfer: 3,
+  transferId: 3,
   position: { index: 100, term: 4 },
   totalBytes: 262_148,
   crc32: 0xffff_ffff,
@@ -231,8 +231,8 @@ const HELLO: Extract<Envelope, { kind: 'hello' }> = {
   dataDirectoryId: '__proto__',
   bootIds: [{ bootCount: 1, progressCounter: 0, runId: 7 }],
   addedAtIndex: 40,
-  client: '127.0.0.1:9001',
-  address: '',
+  clientAddress: '127.0.0.1:9001',
+  peerAddress: '',
   engine: 'memory',
   acceptedRunId: 0,
   isConfirmed: false,
@@ -250,15 +250,15 @@ const ALL_ENVELOPES: readonly Envelope[] = [
   SNAPSHOT_PART,
   { ...SNAPSHOT_PART, offset: SNAPSHOT_PART.totalBytes, partCrc32: 0, bytes: NO_BYTES },
   { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, offset: 0 },
-  { kind: 'snapshotAck', term: 5, transfer: 3, offset: 262_148 },
+  { kind: 'snapshotAck', term: 5, transferId: 3, offset: 262_148 },
   ...SNAPSHOT_OUTCOMES.map((outcome): Envelope => ({
     kind: 'snapshotEnd',
     term: MAX_SAFE,
-    transfer: 1,
+    transferId: 1,
     outcome,
   })),
   ...REQUESTS.map((request, id): Envelope => ({ kind: 'forward', id, request })),
-  ...REPLIES.map((reply, id): Envelope => ({ kind: 'forwarded', id, reply })),
+  ...REPLIES.map((reply, id): Envelope => ({ kind: 'forwardReply', id, reply })),
 ];
 
 const REQUEST_ITEMS: readonly ClientItem[] = [
@@ -322,7 +322,7 @@ describe('ENVELOPES_CODEC', () => {
     const raft = { ...STATUS.raft, deadlineMs: Number.NaN };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft } };
     expect(
-      ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([{ kind: 'forwarded', id: 1, reply }])),
+      ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([{ kind: 'forwardReply', id: 1, reply }])),
     ).toBeUndefined();
   });
 });
@@ -445,7 +445,7 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
       'a snapshot part that exceeds the size limit',
       { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, bytes: new Uint8Array(LIMITS.snapshotPartBytesMax + 1) },
     ],
-    ['text that is too long', { ...HELLO, client: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
+    ['text that is too long', { ...HELLO, clientAddress: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
     ['an initial member with id 0', { ...HELLO, initialMembers: [1, 0] }],
     ['more initial members than any cluster has', { ...HELLO, initialMembers: Array<number>(1001).fill(1) }],
   ])('rejects %s', (_, invalidEnvelope) => {

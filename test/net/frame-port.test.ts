@@ -26,7 +26,7 @@ test('an encoded frame has its own ArrayBuffer, so it can be transferred', () =>
     {
       kind: 'snapshotPart',
       term: 1,
-      transfer: 1,
+      transferId: 1,
       position: { index: 1, term: 1 },
       totalBytes: value.length,
       crc32: 1,

@@ -17,12 +17,12 @@ const plainPackr = new Packr({ useRecords: false });
 const pack = (value: unknown): Uint8Array => new Uint8Array(plainPackr.pack(value));
 const parseHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
 const ENTRIES = [8, 9].map((index) => makeEntry({ index, term: 3, kind: 'command', payload: encodeUtf8('x') }));
-const ACK: Envelope = { kind: 'snapshotAck', term: 1, transfer: 2, offset: 3 };
+const ACK: Envelope = { kind: 'snapshotAck', term: 1, transferId: 2, offset: 3 };
 
 function describeKind(sample: Envelope): string {
   if (sample.kind === 'raft') return `raft ${sample.message.kind}`;
   if (sample.kind === 'forward') return `forward ${sample.request.kind}`;
-  return sample.kind === 'forwarded' ? `forwarded ${sample.reply.kind}` : sample.kind;
+  return sample.kind === 'forwardReply' ? `forwardReply ${sample.reply.kind}` : sample.kind;
 }
 
 const random = new Random('msgpack');

@@ -130,17 +130,17 @@ describe('Handshakes', () => {
       dataDirectoryId: 'one',
       bootIds: [{ bootCount: 1, progressCounter: 0, runId: 5 }],
       addedAtIndex: 0,
-      client: 'here:1',
-      address: '',
+      clientAddress: 'here:1',
+      peerAddress: '',
       engine: 'memory',
       acceptedRunId: 0,
       isConfirmed: false,
       receiverMembershipIndex: 0,
     });
-    const firstHello = { ...createHello(2), client: 'there:2', acceptedRunId: 0 };
+    const firstHello = { ...createHello(2), clientAddress: 'there:2', acceptedRunId: 0 };
     expect(getRejectReason(handshakes, 2, firstHello)).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
-    expect(handshakes.getHello(2)?.client).toBe('there:2');
+    expect(handshakes.getHello(2)?.clientAddress).toBe('there:2');
     // The run id of the peer is 7, and that of this node is 5.
     expect(handshakes.createHello(2, '')).toMatchObject({ acceptedRunId: 7, isConfirmed: false });
     expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);

@@ -183,7 +183,7 @@ describe('a membership change', () => {
     const leader = cluster.runUntilElected().id;
     cluster.run(cluster.nowMs + 500);
     const contactNode = pickOtherNode(leader);
-    cluster.messages.startDropping(({ envelope }) => envelope.kind === 'forwarded');
+    cluster.messages.startDropping(({ envelope }) => envelope.kind === 'forwardReply');
     const submission = cluster.submit(contactNode, { kind: 'changeMembers', changes: [add(4)] });
     cluster.run(cluster.nowMs + 3);
     cluster.crash(leader);

@@ -152,7 +152,7 @@ describe('Node whose disk fails', () => {
     // The leader's no-op and the ten writes commit, which triggers the snapshot.
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
     const responses = [...omitHellosAndAlarms(solo.runTurns()), ...omitHellosAndAlarms(solo.runTurns())].filter(
-      ({ kind }) => kind === 'forwarded',
+      ({ kind }) => kind === 'forwardReply',
     );
     expect(solo.node.status().storage).toBe('failed');
     expect(responses).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
@@ -259,7 +259,9 @@ describe('Node and forwarded requests', () => {
     solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: PUT_REQUEST });
     solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
-    const responseIds = solo.runTurns().flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
+    const responseIds = solo
+      .runTurns()
+      .flatMap(({ envelope }) => (envelope.kind === 'forwardReply' ? [envelope.id] : []));
     expect(responseIds).toEqual([8]);
   });
 
@@ -272,7 +274,7 @@ describe('Node and forwarded requests', () => {
     solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(2);
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
-    const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwarded');
+    const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwardReply');
     expect(responses).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
     // The response may have been lost in transit, so the leader proposes the request again if it is resent after the response.
     solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
@@ -288,7 +290,7 @@ describe('Node and forwarded requests', () => {
     const follower = leader === 1 ? 2 : 1;
     const { messages } = network;
     messages.startHolding(
-      ({ from, to, envelope }) => from === leader && to === follower && envelope.kind === 'forwarded',
+      ({ from, to, envelope }) => from === leader && to === follower && envelope.kind === 'forwardReply',
     );
     const first = network.submit(follower, PUT_REQUEST);
     expect(network.runUntil(() => messages.heldMessages.length === 1, 1000)).toBe(true);

@@ -283,7 +283,7 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
     const meta = { ...position, config: toPlainConfig(bootstrapConfig([1, 2, 3])) };
     const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
     const sizeAndChecksums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
-    const part = { ...createSnapshotPart(3, position), ...sizeAndChecksums, transfer: 2, bytes };
+    const part = { ...createSnapshotPart(3, position), ...sizeAndChecksums, transferId: 2, bytes };
     expectNodeToStop((solo) => solo.deliver(2, part), /it is not a version/);
   });
 });

@@ -30,7 +30,7 @@ export interface TransferEnd {
 
 interface IncomingSnapshot extends VerifiedSnapshot {
   /** The id that the leader assigned to the transfer. It is taken from the most recently received part. */
-  readonly transfer: number;
+  readonly transferId: number;
   /** Whether the snapshot is complete, verified, and passed to the core. */
   readonly isVerified: boolean;
 }
@@ -69,20 +69,20 @@ export class SnapshotReceiver {
    * @throws StorageError if the part cannot be written
    */
   receive(from: NodeId, part: SnapshotPart, view: ReceiverView): Ack | SnapshotEnd | undefined {
-    const { term, transfer, offset, bytes } = part;
+    const { term, transferId, offset, bytes } = part;
     // A part from a deposed leader is ignored. The Raft core tells that leader the new term.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
     const outcome = findEarlyOutcome(part, view);
     // The snapshot is being installed, and is not durable yet.
     if (outcome === 'installed' && this.verified !== undefined) return undefined;
-    if (outcome !== undefined) return { kind: 'snapshotEnd', term, transfer, outcome };
+    if (outcome !== undefined) return { kind: 'snapshotEnd', term, transferId, outcome };
     const checkpoint = this.#selectCheckpoint(from, part);
     if (checkpoint === undefined) return undefined;
     if (bytes.length > 0) {
       if (offset < checkpoint.receivedBytes) return undefined;
       if (crc32(bytes) === part.partCrc32) checkpoint.write(offset, bytes);
     }
-    return { kind: 'snapshotAck', term, transfer, offset: checkpoint.receivedBytes };
+    return { kind: 'snapshotAck', term, transferId, offset: checkpoint.receivedBytes };
   }
 
   /**
@@ -112,10 +112,10 @@ export class SnapshotReceiver {
    */
   endTransfer(outcome: SnapshotOutcome): TransferEnd | undefined {
     if (this.incoming === undefined) return undefined;
-    const { from, term, transfer, checkpoint } = this.incoming;
+    const { from, term, transferId, checkpoint } = this.incoming;
     checkpoint.discard();
     this.incoming = undefined;
-    return { to: from, message: { kind: 'snapshotEnd', term, transfer, outcome } };
+    return { to: from, message: { kind: 'snapshotEnd', term, transferId, outcome } };
   }
 
   /** Stops receiving. The parts stay on disk, since the next leader may have the same snapshot. */
@@ -136,7 +136,7 @@ export class SnapshotReceiver {
    * waiting to be installed.
    */
   #selectCheckpoint(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
-    const { term, transfer, position, totalBytes } = part;
+    const { term, transferId, position, totalBytes } = part;
     const identity = { ...position, totalBytes, crc32: part.crc32 };
     const currentSnapshot = this.incoming;
     if (currentSnapshot !== undefined && isSameIdentity(currentSnapshot.checkpoint.identity, identity)) {
@@ -144,15 +144,18 @@ export class SnapshotReceiver {
         ...currentSnapshot,
         from,
         term,
-        transfer: Math.max(transfer, currentSnapshot.transfer),
+        transferId: Math.max(transferId, currentSnapshot.transferId),
       };
       return currentSnapshot.checkpoint;
     }
-    if (currentSnapshot?.isVerified === true || (currentSnapshot?.term === term && currentSnapshot.transfer > transfer))
+    if (
+      currentSnapshot?.isVerified === true ||
+      (currentSnapshot?.term === term && currentSnapshot.transferId > transferId)
+    )
       return undefined;
     this.clear();
     const checkpoint = this.#checkpoints.receive(identity);
-    this.incoming = { from, term, transfer, position, checkpoint, isVerified: false };
+    this.incoming = { from, term, transferId, position, checkpoint, isVerified: false };
     return checkpoint;
   }
 }

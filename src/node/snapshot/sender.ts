@@ -61,7 +61,7 @@ interface OutgoingTransfer {
    * The id of the current attempt. It changes whenever the transfer restarts, so that late responses to an earlier attempt are
    * ignored.
    */
-  transfer: number;
+  transferId: number;
   /** The number of bytes that the follower has acknowledged. */
   ackedBytes: number;
   /** Whether the follower's offset was requested. No parts are sent until the follower responds. */
@@ -128,7 +128,7 @@ export class SnapshotSender {
     this.#transfers.set(to, {
       term,
       snapshot: sharedSnapshot,
-      transfer: this.#nextTransferId++,
+      transferId: this.#nextTransferId++,
       ackedBytes: 0,
       isProbing: true,
       nextOffset: 0,
@@ -158,8 +158,8 @@ export class SnapshotSender {
     outgoing.lastMessageMs = nowMs;
   }
 
-  handleAck(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
-    const outgoing = this.#findTransfer(from, { term, transfer });
+  handleAck(from: NodeId, { term, transferId, offset }: Ack, nowMs: number): void {
+    const outgoing = this.#findTransfer(from, { term, transferId });
     if (outgoing === undefined || offset > outgoing.snapshot.reader.totalBytes) return;
     const { ackedBytes, nextOffset, isProbing } = outgoing;
     if (!isProbing && offset <= ackedBytes) {
@@ -266,14 +266,14 @@ export class SnapshotSender {
 
   #findTransfer(
     from: NodeId,
-    response: { readonly term: Term; readonly transfer: number },
+    response: { readonly term: Term; readonly transferId: number },
   ): OutgoingTransfer | undefined {
     const outgoing = this.#transfers.get(from);
-    return outgoing?.term === response.term && outgoing.transfer === response.transfer ? outgoing : undefined;
+    return outgoing?.term === response.term && outgoing.transferId === response.transferId ? outgoing : undefined;
   }
 
   #restart(outgoing: OutgoingTransfer, nowMs: number): void {
-    outgoing.transfer = this.#nextTransferId++;
+    outgoing.transferId = this.#nextTransferId++;
     outgoing.isProbing = true;
     outgoing.nextOffset = outgoing.ackedBytes;
     outgoing.probeAtMs = nowMs;
@@ -324,11 +324,11 @@ function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIter
 }
 
 function createPart(outgoing: OutgoingTransfer, offset: number, bytes: Uint8Array): SnapshotPart {
-  const { term, transfer, snapshot } = outgoing;
+  const { term, transferId, snapshot } = outgoing;
   return {
     kind: 'snapshotPart',
     term,
-    transfer,
+    transferId,
     position: snapshot.position,
     totalBytes: snapshot.reader.totalBytes,
     crc32: snapshot.reader.crc32,

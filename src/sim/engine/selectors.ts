@@ -18,7 +18,8 @@ export interface Selector {
 
 type MessageKindName =
   | Message['kind']
-  | Exclude<Envelope['kind'], 'raft'>
+  | Exclude<Envelope['kind'], 'raft' | 'forwardReply'>
+  | 'forwarded'
   | 'preVote'
   | 'preVoteReply'
   | 'snapshot'
@@ -65,6 +66,7 @@ export function getMessageKindName(message: Message): string {
 
 /** Like {@link getMessageKindName}, for any message between nodes. */
 export function getEnvelopeKindName(envelope: Envelope): string {
+  if (envelope.kind === 'forwardReply') return 'forwarded';
   return envelope.kind === 'raft' ? getMessageKindName(envelope.message) : envelope.kind;
 }
 

@@ -93,7 +93,7 @@ export function describeEnvelope(
     }
     case 'forward':
       return createExtensionContent('Forwarded request', 'request', sender.term, NOTES.forward);
-    case 'forwarded': {
+    case 'forwardReply': {
       const kind = envelope.reply.kind === 'error' ? 'rejected' : 'accepted';
       return createExtensionContent('Forwarded response', kind, sender.term, NOTES.forward);
     }

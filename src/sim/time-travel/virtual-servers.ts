@@ -101,7 +101,7 @@ export class VirtualServers {
     this.#ports.release(id);
     const server = await NodeServer.listen({ ...address, service, limits: SERVER_LIMITS });
     this.#servers.set(id, server);
-    this.#addresses.set(id, address.client);
+    this.#addresses.set(id, address.clientAddress);
   }
 }
 

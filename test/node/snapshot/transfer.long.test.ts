@@ -307,7 +307,7 @@ describe('SnapshotReceiver', () => {
       });
       const view = { term: 1, needsSnapshot: () => true } as const;
       const totalBytes = 32 * MIB;
-      const offer = { kind: 'snapshotPart', term: 1, transfer: 1, position: POSITION } as const;
+      const offer = { kind: 'snapshotPart', term: 1, transferId: 1, position: POSITION } as const;
       const partHeader = { ...offer, totalBytes } as const;
       const measureBufferBytes = (): number => {
         collectGarbage();
@@ -376,10 +376,10 @@ describe('SnapshotReceiver', () => {
     const fixture = new TransferFixture(3 * PART_BYTES);
     const [offer] = collectParts(new TransferFixture(3 * PART_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
-    const offerFrom = (node: number, term: number, transfer = 2): unknown =>
+    const offerFrom = (node: number, term: number, transferId = 2): unknown =>
       fixture.receiver.receive(
         node,
-        { ...offer, term, transfer, crc32: transfer },
+        { ...offer, term, transferId, crc32: transferId },
         { ...fixture.receiverView, term: 0 },
       );
     const ack = { kind: 'snapshotAck', offset: 0 };
@@ -402,14 +402,14 @@ describe('SnapshotReceiver', () => {
         { ...offer, ...part },
         { ...fixture.receiverView, needsSnapshot: (index) => index > commit },
       );
-    expect(sendOffer({ transfer: 1, totalBytes: LIMITS.snapshotBytesMax + 1 })).toMatchObject({
+    expect(sendOffer({ transferId: 1, totalBytes: LIMITS.snapshotBytesMax + 1 })).toMatchObject({
       outcome: 'tooLarge',
     });
-    expect(sendOffer({ transfer: 2, totalBytes: LIMITS.snapshotBytesMax })).toMatchObject({ offset: 0 });
-    expect(sendOffer({ transfer: 3, term: 2 })).toBeUndefined();
-    expect(sendOffer({ transfer: 3 }, 9)).toMatchObject({ outcome: 'installed' });
+    expect(sendOffer({ transferId: 2, totalBytes: LIMITS.snapshotBytesMax })).toMatchObject({ offset: 0 });
+    expect(sendOffer({ transferId: 3, term: 2 })).toBeUndefined();
+    expect(sendOffer({ transferId: 3 }, 9)).toMatchObject({ outcome: 'installed' });
     fixture.term = 4;
-    expect(sendOffer({ transfer: 4 })).toBeUndefined();
+    expect(sendOffer({ transferId: 4 })).toBeUndefined();
     fixture.receiver.advance({ ...fixture.receiverView, needsSnapshot: () => false });
     expect(fixture.receiverFs.list('snapshots')).toEqual([]);
   });
