@@ -83,9 +83,11 @@ export async function withStore<T>(
   const clusters = parseClusters(args, context.env);
   let client: RemoteCluster | RemoteShards | undefined;
   const findWaitReason = async (): Promise<string | undefined> => {
-    const pendingChange = client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
+    const pendingChangeMessage =
+      client !== undefined && 'pendingChangeMessage' in client ? client.pendingChangeMessage : undefined;
     return (
-      pendingChange ?? (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
+      pendingChangeMessage ??
+      (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
     );
   };
   const stopWaitReporter = startWaitReporter(context, findWaitReason);

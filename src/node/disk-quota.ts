@@ -291,7 +291,7 @@ export class DiskQuota {
 
   #reportExhaustion(nowMs: number): void {
     this.#hasReportedExhaustion = this.writeBlockReason !== undefined;
-    this.#node.raft.step(nowMs, { kind: 'exhaustion', isExhausted: this.#hasReportedExhaustion });
+    this.#node.raft.step(nowMs, { kind: 'exhaustion', isOutOfResources: this.#hasReportedExhaustion });
   }
 
   /** @returns the sequence number of the newest write that became durable, or undefined if none did */

@@ -103,10 +103,10 @@ export class Core {
   /** Whether the replica is quiesced. No timer runs then, and `deadlineMs` is Infinity until an input ends quiescence. */
   isQuiesced = false;
   /** Whether this node cannot write because it has run out of disk space, file descriptors or memory. */
-  isExhausted = false;
+  isOutOfResources = false;
   /** Whether a client request on this node is waiting for entries to be applied. */
   hasWaitingRequest = false;
-  /** When the host last reported {@link isExhausted}. */
+  /** When the host last reported {@link isOutOfResources}. */
   #exhaustionReportedMs = -Infinity;
   /** Until this time the node lets other nodes campaign first, because its disk is slow. */
   #backoffUntilMs = -Infinity;
@@ -276,7 +276,7 @@ export class Core {
     const { electionMs, timeoutOffset, timeoutSpread } = this.config;
     // The offset affects only how long a node waits before it campaigns, so it cannot affect safety.
     let offset = timeoutOffset;
-    if (this.isExhausted || this.nowMs < this.#backoffUntilMs) offset += BACKOFF_TIMEOUT_OFFSET;
+    if (this.isOutOfResources || this.nowMs < this.#backoffUntilMs) offset += BACKOFF_TIMEOUT_OFFSET;
     this.deadlineMs = this.nowMs + electionMs * (1 + offset + timeoutSpread * this.#random.fraction());
   }
 
@@ -288,8 +288,8 @@ export class Core {
   /**
    * Records whether the host has run out of a resource. The time spent waiting for the resource does not count as disk latency.
    */
-  setExhausted(isExhausted: boolean): void {
-    this.isExhausted = isExhausted;
+  setExhausted(isOutOfResources: boolean): void {
+    this.isOutOfResources = isOutOfResources;
     this.#exhaustionReportedMs = this.nowMs;
   }
 
@@ -503,8 +503,8 @@ export function withHeader(body: MessageBody, from: NodeId, to: NodeId, term: Te
       return { kind, commit, round, from, to, term };
     }
     case 'heartbeatReply': {
-      const { kind, round, isExhausted } = body;
-      if (isExhausted === true) return { kind, round, isExhausted, from, to, term };
+      const { kind, round, isOutOfResources } = body;
+      if (isOutOfResources === true) return { kind, round, isOutOfResources, from, to, term };
       return { kind, round, from, to, term };
     }
     case 'vote':

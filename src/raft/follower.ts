@@ -117,7 +117,7 @@ export class Follower implements RoleState {
     // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
     // §6.4).
     const reply = { kind: 'heartbeatReply', round } as const;
-    core.replyToLeader(from, core.isExhausted ? { ...reply, isExhausted: true } : reply);
+    core.replyToLeader(from, core.isOutOfResources ? { ...reply, isOutOfResources: true } : reply);
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.resendRequests();
   }
@@ -125,7 +125,7 @@ export class Follower implements RoleState {
   #canQuiesce(commit: LogIndex): boolean {
     const { log, config } = this.#core;
     const isCaughtUp = log.commit === commit && log.last.index === commit && log.durable === commit;
-    return isCaughtUp && !config.leaseReads && this.#reads.waitingCount === 0 && !this.#core.isExhausted;
+    return isCaughtUp && !config.leaseReads && this.#reads.waitingCount === 0 && !this.#core.isOutOfResources;
   }
 
   #quiesce(round: Round): void {

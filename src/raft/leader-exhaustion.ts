@@ -24,9 +24,10 @@ export class ExhaustionTracker {
 
   /** Whether no majority can write, so that an entry appended now would not be committed. */
   get lacksWriteQuorum(): boolean {
-    const { id, isExhausted, quorums } = this.#core;
-    const isAnyExhausted = isExhausted || [...this.#progress.values()].some((progress) => progress.isExhausted);
-    const canWrite = (voter: NodeId): boolean => (voter === id ? !isExhausted : this.#canWrite(voter));
+    const { id, isOutOfResources, quorums } = this.#core;
+    const isAnyExhausted =
+      isOutOfResources || [...this.#progress.values()].some((progress) => progress.isOutOfResources);
+    const canWrite = (voter: NodeId): boolean => (voter === id ? !isOutOfResources : this.#canWrite(voter));
     return isAnyExhausted && !isMajority(quorums, canWrite);
   }
 
@@ -36,9 +37,9 @@ export class ExhaustionTracker {
    * space at slightly different times.
    */
   measureOwnExhaustionMs(): number {
-    const { isExhausted, nowMs } = this.#core;
+    const { isOutOfResources, nowMs } = this.#core;
     this.#othersCanWriteSinceMs =
-      isExhausted && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
+      isOutOfResources && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
     return Math.max(0, nowMs - this.#othersCanWriteSinceMs);
   }
 
@@ -66,7 +67,7 @@ export class ExhaustionTracker {
   #canWrite(voter: NodeId): boolean {
     const { nowMs, config } = this.#core;
     const progress = this.#progress.get(voter);
-    if (progress === undefined || progress.isExhausted) return false;
+    if (progress === undefined || progress.isOutOfResources) return false;
     // A new leader has no replies yet, and assumes that all voters can write.
     return nowMs - Math.max(progress.lastReplyMs, this.#leaderSinceMs) < config.electionMs;
   }

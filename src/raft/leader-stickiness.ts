@@ -38,13 +38,13 @@ export class LeaderStickiness {
   /** Until this time, a promise not to vote from before the restart may still be in force. */
   readonly #noVoteUntilMs: number;
 
-  /** @param isFresh whether this node has never run before */
-  constructor(core: StickinessContext, isFresh: boolean) {
+  /** @param isFirstStart whether this node has never run before */
+  constructor(core: StickinessContext, isFirstStart: boolean) {
     const { rules, nowMs, config } = core;
     const { electionMs, leaseReads } = config;
     this.#core = core;
     this.#startedMs = nowMs;
-    this.#noVoteUntilMs = leaseReads ? rules.noVoteUntilAfterRestart({ isFresh, nowMs, electionMs }) : -Infinity;
+    this.#noVoteUntilMs = leaseReads ? rules.noVoteUntilAfterRestart({ isFirstStart, nowMs, electionMs }) : -Infinity;
   }
 
   /** Records a message that the leader of `term` sent in `round`. */

@@ -46,7 +46,7 @@ export class LeaderTransfer {
     const problem = this.#validateTarget(target);
     if (problem !== undefined) return reject({ kind: 'invalidTarget', problem, node: target });
     // An election cannot succeed unless the target and a majority can persist their votes.
-    if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isExhausted === true)
+    if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isOutOfResources === true)
       return reject({ kind: 'exhaustion', mayCommit: false });
     this.target = target;
     this.deadlineMs = nowMs + config.electionMs;
@@ -115,7 +115,7 @@ export class LeaderTransfer {
   #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
     const isHealthy = (candidate: Progress): boolean =>
-      !candidate.isExhausted && candidate.isRecentlyActive(nowMs, config.electionMs);
+      !candidate.isOutOfResources && candidate.isRecentlyActive(nowMs, config.electionMs);
     let best: Progress | undefined;
     for (const voter of listPossibleSuccessors(log.config, id)) {
       const progress = getProgress(this.#progress, voter);

@@ -111,8 +111,8 @@ export type Message = Header &
         readonly round: Round;
         readonly quiesce?: true;
       }
-    /** `isExhausted` means that the follower cannot write because it has run out of a resource, such as disk space. */
-    | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly isExhausted?: true }
+    /** `isOutOfResources` means that the follower cannot write because it has run out of a resource, such as disk space. */
+    | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly isOutOfResources?: true }
     /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }
     /** Tells the target of a transfer to start an election now. `round` is the leader's newest round (thesis §3.10). */
@@ -165,10 +165,10 @@ export type Input =
   | { readonly kind: 'persisted'; readonly seq: number }
   /**
    * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes that wait for
-   * the resource do not count as slow, provided that the host reports `isExhausted: false` before it reports those writes as
+   * the resource do not count as slow, provided that the host reports `isOutOfResources: false` before it reports those writes as
    * `persisted`.
    */
-  | { readonly kind: 'exhaustion'; readonly isExhausted: boolean }
+  | { readonly kind: 'exhaustion'; readonly isOutOfResources: boolean }
   /**
    * Reports whether a client request on this node is waiting for entries to be applied. If so, the leader sends this node each
    * new commit index immediately, instead of with the next append or heartbeat.

@@ -52,7 +52,7 @@ export class Progress {
    */
   hasWaitingRequest = false;
   /** Whether the follower last reported that it cannot write because it has run out of disk space, file descriptors or memory. */
-  isExhausted = false;
+  isOutOfResources = false;
   #inflight: InflightAppend[] = [];
   #inflightBytes = 0;
 

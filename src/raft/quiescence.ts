@@ -54,9 +54,9 @@ export class Quiescence {
       return false;
     // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must continue while
     // any node cannot write.
-    if (this.#core.isExhausted) return false;
+    if (this.#core.isOutOfResources) return false;
     for (const progress of this.#progress.values())
-      if (progress.match < lastIndex || progress.isExhausted) return false;
+      if (progress.match < lastIndex || progress.isOutOfResources) return false;
     return true;
   }
 }

@@ -185,7 +185,7 @@ export interface Rules {
    */
   noVoteUntilAfterRestart(state: {
     /** Whether the node has never run before. */
-    readonly isFresh: boolean;
+    readonly isFirstStart: boolean;
     readonly nowMs: number;
     readonly electionMs: number;
   }): number;
@@ -270,7 +270,7 @@ export const RULES: Rules = {
   lastLeaderContactMs: ({ roleContactMs, anyContactMs }) => Math.max(roleContactMs, anyContactMs),
   canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
   leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
-  noVoteUntilAfterRestart: ({ isFresh, nowMs, electionMs }) => (isFresh ? -Infinity : nowMs + electionMs),
+  noVoteUntilAfterRestart: ({ isFirstStart, nowMs, electionMs }) => (isFirstStart ? -Infinity : nowMs + electionMs),
   appliedAfterRestart: (snapshotIndex) => snapshotIndex,
   voteAfterRestart: (vote) => vote,
   mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),

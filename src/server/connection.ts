@@ -44,7 +44,7 @@ export const SERVER_LIMITS = {
    */
   partialRequestMs: 10_000,
   /** The maximum total size of the pending requests and unread responses of all clients. See memory-budget.ts. */
-  clientsBytesMax: 268_435_456,
+  memoryBudgetBytes: 268_435_456,
   /**
    * If a request has waited this long for memory, the server evicts slow clients to free some. A client is slow if it has left
    * its responses unread for this long.

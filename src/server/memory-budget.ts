@@ -5,7 +5,7 @@
 
 /** The limits of a server that the budget enforces. `SERVER_LIMITS` in connection.ts describes them. */
 interface BudgetLimits {
-  readonly clientsBytesMax: number;
+  readonly memoryBudgetBytes: number;
   readonly evictionMs: number;
 }
 
@@ -35,12 +35,12 @@ export class MemoryBudget {
   readonly #bytesMax: number;
   #requestBytes = 0;
 
-  constructor({ clientsBytesMax, evictionMs }: BudgetLimits) {
-    this.#bytesMax = clientsBytesMax;
+  constructor({ memoryBudgetBytes, evictionMs }: BudgetLimits) {
+    this.#bytesMax = memoryBudgetBytes;
     // The budget is divided as follows: 1/4 for requests, 3/8 for responses, 3/16 for streams, and the remaining 3/16 for the
     // shares that are guaranteed to each connection.
-    this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);
-    this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_EVICTION_FACTOR * evictionMs);
+    this.responses = new ResponsePool((memoryBudgetBytes * 3) / 8, evictionMs);
+    this.streams = new ResponsePool((memoryBudgetBytes * 3) / 16, STREAM_EVICTION_FACTOR * evictionMs);
   }
 
   get usedBytes(): number {

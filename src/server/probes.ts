@@ -18,7 +18,7 @@ const CONNECTIONS_MAX = 64;
  * The port has its own memory budget, so that its unauthenticated connections cannot use up the memory of clients, and so that
  * probes work under overload.
  */
-const LIMITS = { inFlightMax: 1, readBufferBytesMax: 524_288, clientsBytesMax: 67_108_864 };
+const LIMITS = { inFlightMax: 1, readBufferBytesMax: 524_288, memoryBudgetBytes: 67_108_864 };
 
 export class ProbePort {
   readonly port: number;

@@ -99,7 +99,7 @@ test.each([1, 6])(
     expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
     const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
     expect(retainedBytes).toBeGreaterThan(0);
-    expect(retainedBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
+    expect(retainedBytes).toBeLessThan(SERVER_LIMITS.memoryBudgetBytes / 4);
     expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
     client.admission.close();
     expect(client.admission.budget.usedBytes).toBe(0);
@@ -109,7 +109,7 @@ test.each([1, 6])(
 test.each([1, 60_000])(
   'watches on %i-byte keys cannot use up the shared memory budget, and release their memory when canceled',
   (keyBytes) => {
-    const limits = { ...SERVER_LIMITS, clientsBytesMax: 16 * 1_048_576 };
+    const limits = { ...SERVER_LIMITS, memoryBudgetBytes: 16 * 1_048_576 };
     const budget = new MemoryBudget(limits);
     const service = new StoreService();
     const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
@@ -125,7 +125,7 @@ test.each([1, 60_000])(
         watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
       expect([...kinds]).toEqual(['started', 'error']);
     }
-    expect(budget.usedBytes).toBeLessThan(limits.clientsBytesMax / 4);
+    expect(budget.usedBytes).toBeLessThan(limits.memoryBudgetBytes / 4);
     // Each watch is canceled twice, which must release its memory only once.
     for (const watch of [...watches, ...watches]) watch.cancel();
     expect(budget.usedBytes).toBe(0);

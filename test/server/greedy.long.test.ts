@@ -59,6 +59,6 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
     clearInterval(attackTimer);
     for (const socket of sockets) socket.destroy();
   }
-  expect(maxGrowthBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.clientsBytesMax + OVERHEAD_BYTES);
+  expect(maxGrowthBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.memoryBudgetBytes + OVERHEAD_BYTES);
   expect(await readTerm(), `seed ${SEED}`).toBe(term);
 }, 180_000);

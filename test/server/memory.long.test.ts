@@ -21,7 +21,7 @@ async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   for (const [key, value] of LARGE_KEY_VALUES) service.apply(createPut(key, value));
   // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
-  const allLimits = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
+  const allLimits = { memoryBudgetBytes: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
   // The client port and the health probe port each listen on a free local port.
   const probes = { host: '127.0.0.1', port: 0 };
   server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });

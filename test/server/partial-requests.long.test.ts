@@ -140,7 +140,7 @@ describe('the memory budget of all clients', () => {
   const PADDING = 'x'.repeat(16_000);
   const put = { key: 'YQ==' };
 
-  beforeEach(() => openServer({ clientsBytesMax: 420_000, lingerMs: 100 }));
+  beforeEach(() => openServer({ memoryBudgetBytes: 420_000, lingerMs: 100 }));
 
   /** Opens clients that have sent a part of their requests, cycling through the protocols. */
   async function sendPartialRequests(count: number): Promise<readonly RawConnection[]> {

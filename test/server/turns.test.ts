@@ -193,7 +193,7 @@ test('error messages do not echo long input', async () => {
 });
 
 test('open streams take memory from the budget until they close, and leave enough for other clients', async () => {
-  const server = await startServer({ limits: { clientsBytesMax: 2_000_000 } });
+  const server = await startServer({ limits: { memoryBudgetBytes: 2_000_000 } });
   const watchHeaders = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
     buildFrame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watchHeaders),

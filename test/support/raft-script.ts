@@ -68,7 +68,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     read: ([node, ...names]) => this.#cores.read('index', parseId(node), ...names),
     lease: ([node, ...names]) => this.#cores.read('lease', parseId(node), ...names),
     transfer: ([node, name = '', to]) => this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
-    exhausted: (args) => this.#step(args, { kind: 'exhaustion', isExhausted: args[1] === 'on' }),
+    exhausted: (args) => this.#step(args, { kind: 'exhaustion', isOutOfResources: args[1] === 'on' }),
     'client-waiting': (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
     unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
     compact: ([node, index]) => this.#cores.compact(parseId(node), Number(index)),

@@ -38,8 +38,8 @@ export type VirtualAction =
       readonly request: Request;
       /** Whether a follower may forward the request to the leader. */
       readonly forward: boolean;
-      /** Whether the node may retry the write under its own session; see `SubmitOptions.repeat`. */
-      readonly repeat?: true;
+      /** Whether the node may retry the write under its own session; see `SubmitOptions.retryInNodeSession`. */
+      readonly retryInNodeSession?: true;
     };
 
 /**

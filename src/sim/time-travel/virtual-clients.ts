@@ -195,7 +195,7 @@ export class VirtualClients {
       id,
       request,
       forward,
-      ...(retryInNodeSession ? { repeat: retryInNodeSession } : {}),
+      ...(retryInNodeSession ? { retryInNodeSession } : {}),
     });
     this.#time.scheduleAutoAdvance();
     return () => void this.#pendingRequests.delete(id);

@@ -322,7 +322,7 @@ export class VirtualRun {
       case 'command':
         return;
       case 'request': {
-        const { id, request, forward, repeat: retryInNodeSession = false } = action;
+        const { id, request, forward, retryInNodeSession = false } = action;
         this.#lastRequestId = Math.max(this.#lastRequestId, id);
         const onResponse = (response: ClientResponse): void => {
           this.#recorder?.recordResponse(id, response);

@@ -540,13 +540,13 @@ export class CoreCluster {
     if (node.isDiskFull) {
       node.isSyncing = true;
       this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () => this.#finishSync(node, disk.submittedSeq));
-      return [{ kind: 'exhaustion', isExhausted: true }];
+      return [{ kind: 'exhaustion', isOutOfResources: true }];
     }
     for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)
       this.#persistOldestWrite(node);
     if (disk.realLog?.shouldCheckRecovery === true) compareLogs(node, disk.realLog.recoverFromDiskCopy());
     const persisted: Input = { kind: 'persisted', seq };
-    return wasDiskFull ? [{ kind: 'exhaustion', isExhausted: false }, persisted] : [persisted];
+    return wasDiskFull ? [{ kind: 'exhaustion', isOutOfResources: false }, persisted] : [persisted];
   }
 
   #persistOldestWrite(node: Replica): void {
