@@ -9,17 +9,17 @@ import { listFollowers, startCluster, until } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */
 class LineClient {
-  readonly #wire: RawConnection;
+  readonly #connection: RawConnection;
   #requestCount = 0;
 
-  constructor(wire: RawConnection) {
-    this.#wire = wire;
+  constructor(connection: RawConnection) {
+    this.#connection = connection;
   }
 
   async send(request: unknown): Promise<unknown> {
-    this.#wire.socket.write(`${JSON.stringify(request)}\n`);
+    this.#connection.socket.write(`${JSON.stringify(request)}\n`);
     this.#requestCount += 1;
-    const lines = await this.#wire.waitForLines(this.#requestCount);
+    const lines = await this.#connection.waitForLines(this.#requestCount);
     return JSON.parse(at(lines, this.#requestCount - 1));
   }
 }

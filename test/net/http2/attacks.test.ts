@@ -26,13 +26,13 @@ const BATCH_SIZE = 50;
  * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and the GOAWAY code.
  */
 function flood(
-  conversation: TestConnection,
+  connection: TestConnection,
   countMax: number,
   createFrame: (i: number) => Buffer,
 ): readonly [count: number, code: number | undefined] {
   for (let i = 0; i < countMax; i += BATCH_SIZE) {
     const batch = Array.from({ length: BATCH_SIZE }, (_, k) => createFrame(i + k));
-    const code = findGoAwayCode(conversation.send(...batch));
+    const code = findGoAwayCode(connection.send(...batch));
     if (code !== undefined) return [i + BATCH_SIZE, code];
   }
   return [countMax, undefined];
@@ -54,30 +54,30 @@ describe('a flood of frames', () => {
     ],
   ])('closes the connection: %s', (_name, budget, createFrame) => {
     const startMs = performance.now();
-    const conversation = openTestConnection();
-    conversation.send(buildHeaders(1));
-    const [sentCount, code] = flood(conversation, 50 * budget, createFrame);
+    const connection = openTestConnection();
+    connection.send(buildHeaders(1));
+    const [sentCount, code] = flood(connection, 50 * budget, createFrame);
     expect(code).toBe(enhanceYourCalm);
     expect(sentCount).toBeGreaterThan(budget * 0.9);
     // The server allows `budget` such frames at once, and one more for each millisecond that passes.
     expect(sentCount).toBeLessThan(budget + BATCH_SIZE + performance.now() - startMs);
-    expect(conversation.events).toContain('1 close');
+    expect(connection.events).toContain('1 close');
   });
 
   test('does not close the connection if it only cancels calls that already have a response, such as watches', () => {
-    const conversation = openTestConnection();
+    const connection = openTestConnection();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
-    conversation.send(...ids.map((id) => buildHeaders(id)));
-    for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
+    connection.send(...ids.map((id) => buildHeaders(id)));
+    for (const stream of connection.streams.values()) stream.sendHeaders(RESPONSE);
     const resets = ids.map((id) => buildFrame(FrameType.resetStream, 0, id, uint32(cancelled)));
-    expect(findGoAwayCode(conversation.send(...resets))).toBeUndefined();
-    expect(conversation.events.at(-1)).toBe('19999 close');
+    expect(findGoAwayCode(connection.send(...resets))).toBeUndefined();
+    expect(connection.events.at(-1)).toBe('19999 close');
   });
 
   test('does not close the connection if responses are sent meanwhile, since each response raises the allowed number of frames', () => {
-    const conversation = openTestConnection();
-    const [, code] = flood(conversation, 8000, (i) => {
-      if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
+    const connection = openTestConnection();
+    const [, code] = flood(connection, 8000, (i) => {
+      if (i % BATCH_SIZE === 0) for (const stream of connection.streams.values()) stream.end(RESPONSE);
       return Buffer.concat([buildHeaders(1 + 2 * i, endStream), ping, ping, windowUpdate]);
     });
     expect(code).toBeUndefined();
@@ -103,91 +103,91 @@ describe('a request that provokes the server into resetting its stream', () => {
 
 describe('header fields', () => {
   test('cannot be extended forever with CONTINUATION frames (CVE-2024-27316)', () => {
-    const conversation = openTestConnection();
-    conversation.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
+    const connection = openTestConnection();
+    connection.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
-    const [count, code] = flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1, field));
+    const [count, code] = flood(connection, 1000, () => buildFrame(FrameType.continuation, 0, 1, field));
     // The second batch exceeds the limit of 64 KiB of header fields.
     expect([count, code]).toEqual([2 * BATCH_SIZE, enhanceYourCalm]);
   });
 
   test('cannot be extended forever with empty CONTINUATION frames', () => {
-    const conversation = openTestConnection();
-    conversation.send(buildFrame(FrameType.headers, 0, 1));
-    expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
+    const connection = openTestConnection();
+    connection.send(buildFrame(FrameType.headers, 0, 1));
+    expect(flood(connection, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
   });
 
   test('cannot be amplified by short references to a large field', () => {
-    const conversation = openTestConnection();
+    const connection = openTestConnection();
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const largeField = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([largeField, Buffer.alloc(10_000, 0x80 | 62)]);
-    expect(findGoAwayCode(conversation.send(buildFrame(FrameType.headers, endHeaders, 1, bomb)))).toBe(enhanceYourCalm);
+    expect(findGoAwayCode(connection.send(buildFrame(FrameType.headers, endHeaders, 1, bomb)))).toBe(enhanceYourCalm);
   });
 });
 
 describe('a client that reads nothing', () => {
   test('makes the server buffer only the responses, which `unsentBytes` reports, until the client resets the stream', () => {
-    const conversation = openTestConnection();
-    conversation.send(buildSettings([Setting.initialWindowSize, 0]), buildHeaders(1, endStream));
-    const stream = conversation.streams.get(1);
+    const connection = openTestConnection();
+    connection.send(buildSettings([Setting.initialWindowSize, 0]), buildHeaders(1, endStream));
+    const stream = connection.streams.get(1);
     stream?.write(Buffer.alloc(1_000_000));
     stream?.write(Buffer.alloc(500_000));
-    expect(conversation.read()).toEqual([]);
-    expect([stream?.unsentBytes, conversation.server.unsentBytes]).toEqual([1_500_000, 1_500_000]);
-    conversation.send(buildFrame(FrameType.resetStream, 0, 1, uint32(cancelled)));
-    expect(conversation.server.unsentBytes).toBe(0);
+    expect(connection.read()).toEqual([]);
+    expect([stream?.unsentBytes, connection.server.unsentBytes]).toEqual([1_500_000, 1_500_000]);
+    connection.send(buildFrame(FrameType.resetStream, 0, 1, uint32(cancelled)));
+    expect(connection.server.unsentBytes).toBe(0);
   });
 
   test('causes at most one chunk of a response to be buffered in the socket', () => {
-    const conversation = openTestConnection({}, false);
-    conversation.drain();
-    conversation.send(
+    const connection = openTestConnection({}, false);
+    connection.drain();
+    connection.send(
       buildSettings([Setting.initialWindowSize, 2 ** 31 - 1]),
       buildFrame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
       buildHeaders(1, endStream),
     );
-    conversation.streams.get(1)?.write(Buffer.alloc(50_000_000));
-    conversation.server.flush();
-    expect(conversation.socket.writableLength).toBeLessThan(300_000);
+    connection.streams.get(1)?.write(Buffer.alloc(50_000_000));
+    connection.server.flush();
+    expect(connection.socket.writableLength).toBeLessThan(300_000);
   });
 
   test('cannot make small responses pile up', () => {
-    const conversation = openTestConnection({}, false);
-    conversation.send(buildSettings([Setting.initialWindowSize, 1_000_000]));
+    const connection = openTestConnection({}, false);
+    connection.send(buildSettings([Setting.initialWindowSize, 1_000_000]));
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
-    const [, code] = flood(conversation, 2000, (i) => {
-      if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(fields);
+    const [, code] = flood(connection, 2000, (i) => {
+      if (i % BATCH_SIZE === 0) for (const stream of connection.streams.values()) stream.end(fields);
       return buildHeaders(1 + 2 * i, endStream);
     });
-    expect(conversation.socket.writableLength).toBeLessThan(18_000_000);
-    expect(conversation.events.at(-1)).toContain('close');
+    expect(connection.socket.writableLength).toBeLessThan(18_000_000);
+    expect(connection.events.at(-1)).toContain('close');
     expect(code).toBeUndefined();
-    conversation.socket.destroy();
+    connection.socket.destroy();
   });
 });
 
 test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
-  const conversation = openTestConnection();
+  const connection = openTestConnection();
   // The limit is 10,000 open streams.
-  conversation.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
-  expect(conversation.send(buildHeaders(20_001))).toMatchObject([
+  connection.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
+  expect(connection.send(buildHeaders(20_001))).toMatchObject([
     { type: FrameType.resetStream, payload: uint32(refusedStream) },
   ]);
-  conversation.streams.get(1)?.reset(cancelled);
-  conversation.send(buildHeaders(20_003));
-  expect(conversation.events.at(-1)).toMatch(/^20003 open/);
+  connection.streams.get(1)?.reset(cancelled);
+  connection.send(buildHeaders(20_003));
+  expect(connection.events.at(-1)).toMatch(/^20003 open/);
 });
 
 test('a stream that exceeds its flow-control window closes the connection', () => {
-  const conversation = openTestConnection();
-  conversation.send(buildHeaders(1), buildHeaders(3));
-  conversation.streams.get(1)?.pause();
+  const connection = openTestConnection();
+  connection.send(buildHeaders(1), buildHeaders(3));
+  connection.streams.get(1)?.pause();
   // The client sends one byte more than the window of 4 MiB.
   const parts = Array.from({ length: 256 }, () => buildFrame(FrameType.data, 0, 1, Buffer.alloc(16_384)));
-  expect(findGoAwayCode(conversation.send(...parts))).toBeUndefined();
-  expect(findGoAwayCode(conversation.send(buildFrame(FrameType.data, 0, 1, Buffer.alloc(1))))).toBe(
+  expect(findGoAwayCode(connection.send(...parts))).toBeUndefined();
+  expect(findGoAwayCode(connection.send(buildFrame(FrameType.data, 0, 1, Buffer.alloc(1))))).toBe(
     Http2Code.flowControl,
   );
 });

@@ -106,14 +106,14 @@ test('all data arrives, even while other streams are paused or cancelled', async
 });
 
 test('discarded data and padding do not exhaust the connection’s window', () => {
-  const conversation = openTestConnection();
+  const connection = openTestConnection();
   const paddedFrame = buildFrame(FrameType.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
-  conversation.send(buildHeaders(1));
+  connection.send(buildHeaders(1));
   let [sentBytes, creditBytes] = [0, 0];
   for (let i = 0; i < 3000; i++) {
-    if (i === 100) conversation.streams.get(1)?.reset(Http2Code.cancelled);
+    if (i === 100) connection.streams.get(1)?.reset(Http2Code.cancelled);
     sentBytes += 16_384;
-    for (const { type, stream, payload } of conversation.send(paddedFrame))
+    for (const { type, stream, payload } of connection.send(paddedFrame))
       if (type === FrameType.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
   }
   // The server may hold back at most half of the connection's window of 16 MiB.

@@ -92,9 +92,9 @@ describe('the server keeps the connection open after', () => {
       ['1 open', '1 data 3', '1 head a', '1 end'],
     ],
   ])('%s', (_name, parts, events) => {
-    const conversation = openTestConnection();
-    expect(findGoAwayCode(conversation.send(...parts))).toBeUndefined();
-    expect(conversation.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
+    const connection = openTestConnection();
+    expect(findGoAwayCode(connection.send(...parts))).toBeUndefined();
+    expect(connection.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
   });
 });
 
@@ -194,14 +194,14 @@ describe('the server closes the connection after', () => {
     ],
     ['RFC 7541 §6.1 index 0', [buildFrame(FrameType.headers, endHeaders, 1, Buffer.of(0x80))], compression],
   ])('%s', (_name, parts, code) => {
-    const conversation = openTestConnection();
-    expect(findGoAwayCode(conversation.send(...parts))).toBe(code);
+    const connection = openTestConnection();
+    expect(findGoAwayCode(connection.send(...parts))).toBe(code);
     // Later frames are ignored.
-    const eventsBefore = [...conversation.events];
-    expect(conversation.send(buildHeaders(99))).toEqual([]);
-    expect(conversation.events).toEqual(eventsBefore);
-    expect(conversation.socket.writableEnded).toBe(true);
-    conversation.socket.destroy();
+    const eventsBefore = [...connection.events];
+    expect(connection.send(buildHeaders(99))).toEqual([]);
+    expect(connection.events).toEqual(eventsBefore);
+    expect(connection.socket.writableEnded).toBe(true);
+    connection.socket.destroy();
   });
 });
 
@@ -220,37 +220,37 @@ describe('the server keeps the connection open, but rejects a request', () => {
     ['§8.2.2 with a connection-specific field', [...REQUEST, { name: 'connection', value: 'close' }]],
     ['§8.2.2 with a TE field other than "trailers"', [...REQUEST, { name: 'te', value: 'gzip' }]],
   ])('%s', (_name, fields) => {
-    const conversation = openTestConnection();
-    const frames = conversation.send(buildHeaders(1, endStream, fields), buildHeaders(3, endStream));
+    const connection = openTestConnection();
+    const frames = connection.send(buildHeaders(1, endStream, fields), buildHeaders(3, endStream));
     expect(frames).toMatchObject([{ type: FrameType.resetStream, stream: 1, payload: uint32(protocol) }]);
-    expect(conversation.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
+    expect(connection.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
   });
 });
 
 test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
-    const conversation = openTestConnection();
-    expect(conversation.send(encodeRequestWithFields({ name: ':authority', value }))).toEqual([]);
-    expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
+    const connection = openTestConnection();
+    expect(connection.send(encodeRequestWithFields({ name: ':authority', value }))).toEqual([]);
+    expect(connection.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   },
 );
 
 test('§5.1 frames that a client sends on a stream after the response has ended are ignored', () => {
-  const conversation = openTestConnection();
-  conversation.send(buildHeaders(1));
-  conversation.streams.get(1)?.end();
-  expect(conversation.read().map(({ type }) => type)).toEqual([FrameType.data, FrameType.resetStream]);
-  expect(conversation.send(dataFrame(1, 'late'), buildHeaders(1, endStream, []), buildHeaders(3))).toEqual([]);
-  expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 close', '3 open /etcdserverpb.KV/Put']);
+  const connection = openTestConnection();
+  connection.send(buildHeaders(1));
+  connection.streams.get(1)?.end();
+  expect(connection.read().map(({ type }) => type)).toEqual([FrameType.data, FrameType.resetStream]);
+  expect(connection.send(dataFrame(1, 'late'), buildHeaders(1, endStream, []), buildHeaders(3))).toEqual([]);
+  expect(connection.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 close', '3 open /etcdserverpb.KV/Put']);
 });
 
 describe('§3.4 the connection preface', () => {
   test('may arrive byte by byte', () => {
-    const conversation = new TestConnection();
+    const connection = new TestConnection();
     for (const byte of Buffer.concat([PREFACE, buildSettings(), buildHeaders(1, endStream)]))
-      conversation.send(Buffer.of(byte));
-    expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
+      connection.send(Buffer.of(byte));
+    expect(connection.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
   test('is rejected as soon as its first bytes are wrong', () => {
@@ -276,14 +276,14 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
 });
 
 test('§6.9 data is sent only when the flow-control window is positive, even if SETTINGS have made it negative', () => {
-  const conversation = openTestConnection();
-  conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
-  const stream = conversation.streams.get(1);
+  const connection = openTestConnection();
+  connection.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
+  const stream = connection.streams.get(1);
   stream?.write(toBuffer('abcdefghijkl'));
   stream?.end();
   // Returns the payloads of the DATA frames that the server sends, joined by "|". A "." marks the end of the stream.
   const sendAndReadData = (...parts: readonly Buffer[]): string =>
-    conversation
+    connection
       .send(...parts)
       .filter(({ type }) => type === FrameType.data)
       .map(({ payload, flags }) => payload.toString() + (flags === endStream ? '.' : ''))
@@ -298,9 +298,9 @@ test('§6.9 data is sent only when the flow-control window is positive, even if 
 test.each(['write', 'end', 'reset'] as const)(
   'onDrained is called once the buffered data has been sent, and may then call %s()',
   (method) => {
-    const conversation = openTestConnection();
-    conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
-    const stream = defined(conversation.streams.get(1), 'stream');
+    const connection = openTestConnection();
+    connection.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
+    const stream = defined(connection.streams.get(1), 'stream');
     let drainedCount = 0;
     stream.onDrained = () => {
       drainedCount += 1;
@@ -312,7 +312,7 @@ test.each(['write', 'end', 'reset'] as const)(
     expect(drainedCount).toBe(0);
     stream.write(toBuffer('6789'));
     if (method !== 'write') stream.end(encodeFields([{ name: 'a', value: 'b' }]));
-    const types = conversation.send(windowUpdate(1, 5)).map(({ type }) => type);
+    const types = connection.send(windowUpdate(1, 5)).map(({ type }) => type);
     const lastType = { write: FrameType.data, end: FrameType.headers, reset: FrameType.resetStream }[method];
     expect(types).toEqual([FrameType.data, FrameType.data, lastType]);
     expect(drainedCount).toBe(1);
@@ -320,23 +320,23 @@ test.each(['write', 'end', 'reset'] as const)(
 );
 
 test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the next header block', () => {
-  const conversation = openTestConnection();
-  conversation.send(
+  const connection = openTestConnection();
+  connection.send(
     buildSettings([Setting.headerTableSize, 100]),
     buildHeaders(1, endStream),
     buildHeaders(3, endStream),
   );
-  for (const id of [1, 3]) conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
+  for (const id of [1, 3]) connection.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
   // 0x20 sets the size of the dynamic table to 0, and 0x88 is ":status: 200".
-  expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
+  expect(connection.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
 });
 
 test('§6.10 long header fields are split into HEADERS and CONTINUATION frames', () => {
-  const conversation = openTestConnection();
-  conversation.send(buildHeaders(1, endStream));
+  const connection = openTestConnection();
+  connection.send(buildHeaders(1, endStream));
   const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
-  conversation.streams.get(1)?.end(fields);
-  const frames = conversation.read();
+  connection.streams.get(1)?.end(fields);
+  const frames = connection.read();
   expect(frames.map(({ type, flags }) => [type, flags])).toEqual([
     [FrameType.headers, endStream],
     [FrameType.continuation, 0],
@@ -346,14 +346,14 @@ test('§6.10 long header fields are split into HEADERS and CONTINUATION frames',
 });
 
 test('a large response is sent in pieces, interleaved with other responses', async () => {
-  const conversation = openTestConnection();
-  conversation.send(
+  const connection = openTestConnection();
+  connection.send(
     buildSettings([Setting.initialWindowSize, 2 ** 30]),
     windowUpdate(0, 2 ** 30),
     buildHeaders(1, endStream),
     buildHeaders(3, endStream),
   );
-  const [largeStream, smallStream] = [conversation.streams.get(1), conversation.streams.get(3)];
+  const [largeStream, smallStream] = [connection.streams.get(1), connection.streams.get(3)];
   let drainedCount = 0;
   const writeMore = (): void => {
     drainedCount += 1;
@@ -366,7 +366,7 @@ test('a large response is sent in pieces, interleaved with other responses', asy
   const bytesPerTurn: number[] = [];
   let turnsUntilSmallResponse = -1;
   for (let turn = 0; turn < 200; turn++) {
-    const frames = conversation.read();
+    const frames = connection.read();
     bytesPerTurn.push(frames.reduce((sum, { payload }) => sum + payload.length, 0));
     if (frames.some(({ stream }) => stream === 3)) turnsUntilSmallResponse = bytesPerTurn.length;
     await new Promise((resolve) => void setImmediate(resolve));

@@ -356,33 +356,33 @@ describe('json lines: framing and pipelining', () => {
   });
 
   test('a request that arrives byte by byte is reassembled', async () => {
-    const wire = await openRawConnection(server.port);
-    wire.socket.setNoDelay(true);
+    const connection = await openRawConnection(server.port);
+    connection.socket.setNoDelay(true);
     for (const byte of Buffer.from(toLine({ Set: { key: 'é😀', value: '1' } }))) {
-      wire.socket.write(Uint8Array.of(byte));
+      connection.socket.write(Uint8Array.of(byte));
       await new Promise(setImmediate);
     }
-    expect(await wire.waitForLines(1)).toEqual(['{"status":"ok","index":1,"revision":2}']);
-    wire.socket.destroy();
+    expect(await connection.waitForLines(1)).toEqual(['{"status":"ok","index":1,"revision":2}']);
+    connection.socket.destroy();
   });
 
   test('half-close: pending replies still arrive, then the connection closes', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openRawConnection(server.port);
-    wire.socket.end(toLine({ Get: { key: 'a' } }) + toLine({ Get: { key: 'b' } }));
+    const connection = await openRawConnection(server.port);
+    connection.socket.end(toLine({ Get: { key: 'a' } }) + toLine({ Get: { key: 'b' } }));
     while (heldReplies.length < 2) await new Promise(setImmediate);
-    expect(wire.text()).toBe('');
+    expect(connection.text()).toBe('');
     for (const send of heldReplies.toReversed()) send();
-    expect(await wire.closed).toBe('{"status":"not_found"}\n'.repeat(2));
+    expect(await connection.closed).toBe('{"status":"not_found"}\n'.repeat(2));
   });
 
   test('pipelined requests take effect in order, with consecutive writes or reads in flight together', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     const [set, get, del] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }, { Delete: { key: 'a' } }];
-    wire.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
+    connection.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
     const batchSizes: number[] = [];
     while (batchSizes.length < 4) {
       while (heldReplies.length === 0) await new Promise(setImmediate);
@@ -390,7 +390,7 @@ describe('json lines: framing and pipelining', () => {
       for (const send of heldReplies.splice(0)) send();
     }
     expect(batchSizes).toEqual([2, 2, 1, 1]);
-    expect((await wire.closed).split('\n').slice(2)).toEqual([
+    expect((await connection.closed).split('\n').slice(2)).toEqual([
       '{"status":"ok","data":"1"}',
       '{"status":"ok","data":"1"}',
       '{"status":"ok","index":3,"revision":4,"existed":true}',
@@ -402,15 +402,15 @@ describe('json lines: framing and pipelining', () => {
   test('Status and requests marked "concurrent" do not wait for earlier requests', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     const [set, get] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }];
-    wire.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(toLine).join(''));
+    connection.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(toLine).join(''));
     while (heldReplies.length < 3) await new Promise(setImmediate);
     expect(service.requests.map(({ kind }) => kind)).toEqual(['write', 'status', 'query']);
     for (const send of heldReplies.splice(0)) send();
     while (heldReplies.length < 1) await new Promise(setImmediate);
     for (const send of heldReplies) send();
-    expect((await wire.closed).split('\n')).toHaveLength(5);
+    expect((await connection.closed).split('\n')).toHaveLength(5);
   });
 
   test('half-close: a complete last line without a newline is accepted, and a truncated one is rejected', async () => {
@@ -427,27 +427,27 @@ describe('json lines: framing and pipelining', () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
     for (let i = 0; i < 50; i++) service.data.set(`k${i}`, encodeUtf8(String(i)));
-    const wire = await openRawConnection(server.port);
-    wire.socket.write(Array.from({ length: 50 }, (_, i) => toLine({ Get: { key: `k${i}` } })).join(''));
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(Array.from({ length: 50 }, (_, i) => toLine({ Get: { key: `k${i}` } })).join(''));
     while (heldReplies.length < 50) await new Promise(setImmediate);
     for (const send of heldReplies.toReversed()) send();
-    const replies = await wire.waitForLines(50);
+    const replies = await connection.waitForLines(50);
     expect(replies).toEqual(Array.from({ length: 50 }, (_, i) => `{"status":"ok","data":"${i}"}`));
-    wire.socket.destroy();
+    connection.socket.destroy();
   });
 
   test('replies that become ready in the same tick are sent in one socket write', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     let chunkCount = 0;
-    wire.socket.on('data', () => (chunkCount += 1));
-    wire.socket.write(toLine({ Get: { key: 'a' } }).repeat(100));
+    connection.socket.on('data', () => (chunkCount += 1));
+    connection.socket.write(toLine({ Get: { key: 'a' } }).repeat(100));
     while (heldReplies.length < 100) await new Promise(setImmediate);
     for (const send of heldReplies) send();
-    await wire.waitForLines(100);
+    await connection.waitForLines(100);
     expect(chunkCount).toBe(1);
-    wire.socket.destroy();
+    connection.socket.destroy();
   });
 
   test('nothing after a malformed line is executed, and earlier requests get their responses', async () => {
@@ -477,13 +477,13 @@ describe('json lines: the server', () => {
   test('close() responds to accepted requests, closes connections and frees the port', async () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
-    const wire = await openRawConnection(server.port);
-    wire.socket.write(toLine({ Set: { key: 'a', value: '1' } }));
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(toLine({ Set: { key: 'a', value: '1' } }));
     while (heldReplies.length < 1) await new Promise(setImmediate);
     expect(server.connectionCount).toBe(1);
     const closed = server.close();
     heldReplies[0]?.();
-    expect(await wire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
+    expect(await connection.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
     await closed;
     expect(server.connectionCount).toBe(0);
     await expect(openRawConnection(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
@@ -491,10 +491,10 @@ describe('json lines: the server', () => {
 
   test('close() does not wait forever for a response', async () => {
     service.deliver = () => undefined;
-    const wire = await openRawConnection(server.port);
-    wire.socket.write(toLine({ Get: { key: 'a' } }));
+    const connection = await openRawConnection(server.port);
+    connection.socket.write(toLine({ Get: { key: 'a' } }));
     while (service.requests.length < 1) await new Promise(setImmediate);
     await server.close();
-    expect(await wire.closed).toBe('');
+    expect(await connection.closed).toBe('');
   });
 });

@@ -147,33 +147,33 @@ describe('hostile clients: oversized and malformed lines', () => {
 
   test('an endless line that arrives in chunks of 64 KiB is rejected while the client is still sending it', async () => {
     await openServer({ partialRequestMs: 60_000 });
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     const startMs = performance.now();
-    const writtenBytes = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
+    const writtenBytes = await flood(connection, Buffer.alloc(65_536, '{'), 256 * MIB);
     expect(writtenBytes).toBeLessThan(256 * MIB);
     expect(performance.now() - startMs).toBeLessThan(10_000);
-    expect(parseErrorCode(await wire.closed)).toBe('too_large');
+    expect(parseErrorCode(await connection.closed)).toBe('too_large');
   });
 
   test('an endless line that arrives byte by byte is rejected when it reaches the size limit', async () => {
     await openServer({ lineBytesMax: 20_000, partialRequestMs: 60_000 });
-    const wire = await openRawConnection(server.port);
-    wire.socket.setNoDelay(true);
+    const connection = await openRawConnection(server.port);
+    connection.socket.setNoDelay(true);
     const oneByte = Buffer.from('"');
     let sentBytes = 0;
-    for (; sentBytes < 60_000 && wire.text() === ''; sentBytes++) {
-      wire.socket.write(oneByte);
+    for (; sentBytes < 60_000 && connection.text() === ''; sentBytes++) {
+      connection.socket.write(oneByte);
       if (sentBytes % 8 === 0) await yieldToEventLoop();
     }
-    expect(parseErrorCode(await wire.closed)).toBe('too_large');
+    expect(parseErrorCode(await connection.closed)).toBe('too_large');
     expect(sentBytes).toBeGreaterThan(20_000);
   });
 
   test('endless blank lines use no memory and starve no other client', async () => {
-    const wire = await openRawConnection(server.port);
-    const flooding = flood(wire, Buffer.alloc(65_536, '\n'), 64 * MIB);
+    const connection = await openRawConnection(server.port);
+    const flooding = flood(connection, Buffer.alloc(65_536, '\n'), 64 * MIB);
     expect(await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n')).toEqual(['{"status":"not_found"}']);
-    wire.socket.destroy();
+    connection.socket.destroy();
     await flooding;
     expect(service.requests).toHaveLength(1);
   });
@@ -218,9 +218,9 @@ describe('hostile clients: oversized and malformed lines', () => {
     );
     await Promise.all(
       noise.map(async (bytes) => {
-        const wire = await openRawConnection(server.port);
-        wire.socket.end(bytes);
-        await wire.closed;
+        const connection = await openRawConnection(server.port);
+        connection.socket.end(bytes);
+        await connection.closed;
       }),
     );
     expect(service.requests).toEqual([]);
@@ -236,9 +236,9 @@ describe('hostile clients: oversized and malformed lines', () => {
     });
     await Promise.all(
       corruptLines.map(async (bytes) => {
-        const wire = await openRawConnection(server.port);
-        wire.socket.end(Buffer.concat([bytes, Buffer.from('\n')]));
-        const response = await wire.closed;
+        const connection = await openRawConnection(server.port);
+        connection.socket.end(Buffer.concat([bytes, Buffer.from('\n')]));
+        const response = await connection.closed;
         for (const reply of response.split('\n').slice(0, -1)) expect(() => JSON.parse(reply) as unknown).not.toThrow();
       }),
     );
@@ -280,22 +280,22 @@ describe('hostile clients: other protocols', () => {
 
 describe('hostile clients: timeouts', () => {
   test('a line that does not end times out after partialRequestMs', async () => {
-    const wire = await openRawConnection(server.port);
-    wire.socket.write('{"Set":');
+    const connection = await openRawConnection(server.port);
+    connection.socket.write('{"Set":');
     const startMs = performance.now();
-    expect(await wire.closed).toBe(
+    expect(await connection.closed).toBe(
       '{"status":"error","code":"bad_request","message":"Cannot read request: line not finished within 200 ms"}\n',
     );
     expect(performance.now() - startMs).toBeGreaterThan(150);
   });
 
   test('slowloris: 200 clients that trickle bytes do not extend their deadline', async () => {
-    const wires = await Promise.all(Array.from({ length: 200 }, () => openRawConnection(server.port)));
+    const connections = await Promise.all(Array.from({ length: 200 }, () => openRawConnection(server.port)));
     const trickleTimer = setInterval(() => {
-      for (const { socket } of wires) if (socket.writable) socket.write('"');
+      for (const { socket } of connections) if (socket.writable) socket.write('"');
     }, 20);
     const startMs = performance.now();
-    const responses = await Promise.all(wires.map((wire) => wire.closed));
+    const responses = await Promise.all(connections.map((connection) => connection.closed));
     clearInterval(trickleTimer);
     expect(performance.now() - startMs).toBeLessThan(10_000);
     expect(responses.every((response) => response.includes('line not finished'))).toBe(true);
@@ -316,23 +316,23 @@ describe('hostile clients: timeouts', () => {
   });
 
   test('a pause of the server thread does not count against the timeouts of clients', async () => {
-    const wire = await openRawConnection(server.port);
-    wire.socket.write('"OpenSession"\n{"Get":');
-    await wire.waitForLines(1);
+    const connection = await openRawConnection(server.port);
+    connection.socket.write('"OpenSession"\n{"Get":');
+    await connection.waitForLines(1);
     // Block the thread, which the server shares with this test, for twice the timeout of an incomplete line.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
-    wire.socket.write('{"key":"a"}}\n');
-    expect(await wire.waitForLines(2)).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
-    wire.socket.destroy();
+    connection.socket.write('{"key":"a"}}\n');
+    expect(await connection.waitForLines(2)).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
+    connection.socket.destroy();
   });
 
   test('a client that never closes its side and keeps sending is reset after lingerMs', async () => {
-    const wire = await openRawConnection(server.port, { allowHalfOpen: true });
-    wire.socket.write('{bad}\n');
-    await wire.ended;
-    await flood(wire, Buffer.from(SMUGGLED_SET.repeat(1_000)), 1_024 * MIB);
+    const connection = await openRawConnection(server.port, { allowHalfOpen: true });
+    connection.socket.write('{bad}\n');
+    await connection.ended;
+    await flood(connection, Buffer.from(SMUGGLED_SET.repeat(1_000)), 1_024 * MIB);
     while (server.connectionCount > 0) await yieldToEventLoop();
-    wire.socket.destroy();
+    connection.socket.destroy();
   });
 });
 
@@ -384,10 +384,10 @@ describe('hostile clients: connections', () => {
   test('the server survives 200 connection resets in the middle of a request or before its response', async () => {
     service.deliver = (send) => setImmediate(send);
     for (let i = 0; i < 200; i++) {
-      const wire = await openRawConnection(server.port);
-      wire.socket.write(i % 2 === 0 ? '{"Get":{"key"' : '{"Get":{"key":"a"}}\n'.repeat(50));
+      const connection = await openRawConnection(server.port);
+      connection.socket.write(i % 2 === 0 ? '{"Get":{"key"' : '{"Get":{"key":"a"}}\n'.repeat(50));
       if (i % 4 > 1) await yieldToEventLoop();
-      wire.socket.resetAndDestroy();
+      connection.socket.resetAndDestroy();
     }
     while (server.connectionCount > 0) await yieldToEventLoop();
     service.deliver = (send) => send();
@@ -414,39 +414,39 @@ describe('hostile clients: pipelining', () => {
       }
     };
     for (let i = 0; i < 10_000; i++) service.data.set(`k${i}`, encodeUtf8(`v${i}`));
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     const startMs = performance.now();
-    wire.socket.write(Array.from({ length: 10_000 }, (_, i) => `{"Get":{"key":"k${i}"}}\n`).join(''));
-    const replies = await wire.waitForLines(10_000);
+    connection.socket.write(Array.from({ length: 10_000 }, (_, i) => `{"Get":{"key":"k${i}"}}\n`).join(''));
+    const replies = await connection.waitForLines(10_000);
     const elapsedMs = performance.now() - startMs;
     expect(replies).toEqual(Array.from({ length: 10_000 }, (_, i) => `{"status":"ok","data":"v${i}"}`));
     expect(inFlightMax).toBe(256);
     reportLines.push(`          (10,000 pipelined gets in ${elapsedMs.toFixed(0)} ms)`);
-    wire.socket.destroy();
+    connection.socket.destroy();
     service.deliver = (send) => send();
   });
 
   test('the server stops reading from a client that sends faster than the node responds', async () => {
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
-    const wire = await openRawConnection(server.port);
+    const connection = await openRawConnection(server.port);
     const requests = Buffer.from('{"Get":{"key":"a"}}\n'.repeat(100_000));
-    wire.socket.write(requests);
-    for (let i = 0; i < 32; i++) wire.socket.write(requests);
+    connection.socket.write(requests);
+    for (let i = 0; i < 32; i++) connection.socket.write(requests);
     await new Promise((resolve) => setTimeout(resolve, 100));
     expect(service.requests).toHaveLength(256);
-    const acceptedBytes = wire.socket.bytesWritten - wire.socket.writableLength;
+    const acceptedBytes = connection.socket.bytesWritten - connection.socket.writableLength;
     expect(acceptedBytes).toBeLessThan(16 * MIB);
-    wire.socket.destroy();
+    connection.socket.destroy();
     service.deliver = (send) => send();
   });
 
   test('the server stops reading from a client that never reads, and resets it', async () => {
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
     const beforeMib = measureLiveMemoryMib();
-    const wire = await openRawConnection(server.port);
-    wire.socket.pause();
-    const flooding = flood(wire, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
+    const connection = await openRawConnection(server.port);
+    connection.socket.pause();
+    const flooding = flood(connection, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
     while (service.requests.length === 0) await yieldToEventLoop();
     await new Promise((resolve) => setTimeout(resolve, 100));
     const requestCount = service.requests.length;
@@ -456,34 +456,34 @@ describe('hostile clients: pipelining', () => {
     expect(measureLiveMemoryMib() - beforeMib).toBeLessThan(48);
     while (server.connectionCount > 0) await yieldToEventLoop();
     expect(service.requests.length).toBeLessThan(64);
-    wire.socket.destroy();
+    connection.socket.destroy();
     await flooding;
   });
 
   test('a client that reads slowly gets every byte, even if that takes longer than the stall timeout', async () => {
     await openServer({ writeStallMs: 500 });
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
-    const wire = await openRawConnection(server.port);
-    wire.socket.on('data', () => {
-      wire.socket.pause();
-      setTimeout(() => wire.socket.resume(), 5);
+    const connection = await openRawConnection(server.port);
+    connection.socket.on('data', () => {
+      connection.socket.pause();
+      setTimeout(() => connection.socket.resume(), 5);
     });
     const startMs = performance.now();
-    wire.socket.write('{"Get":{"key":"big"}}\n'.repeat(8));
-    const replies = await wire.waitForLines(8);
+    connection.socket.write('{"Get":{"key":"big"}}\n'.repeat(8));
+    const replies = await connection.waitForLines(8);
     expect(performance.now() - startMs).toBeGreaterThan(500);
     expect(replies.every((reply) => reply.length === MIB + '{"status":"ok","data":""}'.length)).toBe(true);
-    wire.socket.destroy();
+    connection.socket.destroy();
   });
 
   test('other connections are served during a flood on one connection', async () => {
     service.deliver = (send) => setImmediate(send);
-    const wire = await openRawConnection(server.port);
-    const flooding = flood(wire, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);
+    const connection = await openRawConnection(server.port);
+    const flooding = flood(connection, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);
     const startMs = performance.now();
     for (let i = 0; i < 20; i++) await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n');
     expect(performance.now() - startMs).toBeLessThan(10_000);
-    wire.socket.destroy();
+    connection.socket.destroy();
     await flooding;
     service.deliver = (send) => send();
   });

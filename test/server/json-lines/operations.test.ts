@@ -125,22 +125,22 @@ test('Lock has one holder at a time, is renewed and released with a token, and a
 
 test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
   const client = cluster.client();
-  const wire = await openRawConnection(port, { allowHalfOpen: true });
-  wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
-  const [, startLine = ''] = await wire.waitForLines(2);
+  const connection = await openRawConnection(port, { allowHalfOpen: true });
+  connection.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
+  const [, startLine = ''] = await connection.waitForLines(2);
   const { revision } = JSON.parse(startLine);
   expect(JSON.parse(startLine)).toEqual({ status: 'ok', revision: anyNumber });
   await client.set('w/a', '1');
   await client.set('other', '1');
   await client.set('w/b', Uint8Array.of(0xff));
   await client.delete('w/a');
-  const lines = (await wire.waitForLines(5)).slice(2);
+  const lines = (await connection.waitForLines(5)).slice(2);
   expect(lines).toEqual([
     `{"revision":${revision + 1},"key":"w/a","value":"1","created":${revision + 1},"version":1}`,
     `{"revision":${revision + 3},"key":"dy9i","value":"/w==","created":${revision + 3},"version":1,"encoding":"base64"}`,
     `{"revision":${revision + 4},"key":"w/a","value":null,"created":0,"version":0}`,
   ]);
-  wire.socket.destroy();
+  connection.socket.destroy();
   const resumedLines = await sendAndReadLines(port, `{"Watch":{"prefix":"w/","after":${revision + 1}}}\n`, 3);
   expect(resumedLines.slice(1)).toEqual(lines.slice(1));
 });
@@ -168,15 +168,15 @@ test('Watch fetches changes only as fast as its client reads them, and disconnec
   });
   const limits = { writeStallMs: 200, lingerMs: 100 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
-  const wire = await openRawConnection(server.port);
-  wire.socket.pause();
-  wire.socket.write('{"Watch":{"prefix":""}}\n');
+  const connection = await openRawConnection(server.port);
+  connection.socket.pause();
+  connection.socket.write('{"Watch":{"prefix":""}}\n');
   await expect.poll(() => service.watchPollCount).toBeGreaterThan(2);
   await expect.poll(() => server.connectionCount).toBe(0);
   // The kernel's socket buffers absorb some batches.
   expect(service.watchPollCount).toBeLessThan(32);
   expect(service.openWatchCount).toBe(0);
-  wire.socket.destroy();
+  connection.socket.destroy();
   await server.close();
 });
 
