@@ -158,7 +158,7 @@ for (let i = 0; i < 3; i++) await getStore(0).sweep();
 await getStore(0).close();
 /**
  * Internal keys begin with a NUL byte. After the sweeps, no transaction records may remain, only the permanent keys that mark a
- * cluster as a shard (`SHARD_MARK_PREFIX`).
+ * cluster as a shard (`SHARD_MARKER_PREFIX`).
  */
 const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
 const leftOver = scanResults
