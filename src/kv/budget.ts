@@ -82,8 +82,8 @@ export class BudgetMeter implements RangeSource {
     return this.#source.readRevision;
   }
 
-  get count(): number {
-    return this.#source.count;
+  get keyCount(): number {
+    return this.#source.keyCount;
   }
 
   /** The maximum number of leases that the operation adds to the lease table. */

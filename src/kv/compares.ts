@@ -36,7 +36,7 @@ function evaluateOnVersion(version: Version | undefined, compare: Compare): bool
     case 'version':
       return satisfiesComparison((version?.version ?? 0) - compare.operand, compare.result);
     case 'createRevision':
-      return satisfiesComparison((version?.created ?? 0) - compare.operand, compare.result);
+      return satisfiesComparison((version?.createRevision ?? 0) - compare.operand, compare.result);
     case 'modRevision':
       return satisfiesComparison((version?.revision ?? 0) - compare.operand, compare.result);
     case 'value': {

@@ -27,7 +27,7 @@ export interface EtcdLease {
 const KEY_VALUE = createProtobufCodec(
   struct({
     key: latin1,
-    created: natural(),
+    createRevision: natural(),
     revision: natural(),
     version: natural(),
     value: latin1,
@@ -41,12 +41,12 @@ const LEASE = createProtobufCodec(
 const UNDERSCORE = 0x5f;
 const TOMBSTONE_MARKER = 0x74;
 
-export function encodeRevisionKey(revision: number, sub: number, isTombstone = false): Uint8Array {
+export function encodeRevisionKey(revision: number, subRevision: number, isTombstone = false): Uint8Array {
   const key = new Uint8Array(isTombstone ? 18 : 17);
   writeBigEndian(key, 0, Math.floor(revision / 2 ** 32));
   writeBigEndian(key, 4, revision);
   key[8] = UNDERSCORE;
-  writeBigEndian(key, 13, sub);
+  writeBigEndian(key, 13, subRevision);
   if (isTombstone) key[17] = TOMBSTONE_MARKER;
   return key;
 }
@@ -57,11 +57,11 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 }
 
 export function encodeVersionRow(version: Version): EtcdRow {
-  const { key, revision, sub, lease } = version;
+  const { key, revision, subRevision, lease } = version;
   const isTombstone = version.version === 0;
   const isSingleKeyLease = lease < REGULAR_LEASE_ID_MIN;
   return {
-    key: encodeRevisionKey(revision, sub, isTombstone),
+    key: encodeRevisionKey(revision, subRevision, isTombstone),
     value: KEY_VALUE.encode(
       isTombstone ? { key } : isSingleKeyLease ? { ...version, lease: toEtcdLeaseId(lease) } : version,
     ),
@@ -95,13 +95,13 @@ export function decodeVersionRow({ key, value }: EtcdRow): Version {
     throwBadRequest('Cannot read row: its key is not a revision');
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
-  const sub = Number(view.getBigUint64(9));
+  const subRevision = Number(view.getBigUint64(9));
   const keyValue = KEY_VALUE.decode(value);
   if ((keyValue.version === 0) !== isTombstone)
     throwBadRequest(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
   if (!isTombstone && keyValue.revision !== revision)
     throwBadRequest(`Cannot read row ${revision}: its value has the revision ${keyValue.revision}`);
-  return { ...keyValue, revision, sub };
+  return { ...keyValue, revision, subRevision };
 }
 
 /** The inverse of {@link encodeLeaseRow}. @throws OxideError `bad_request` */

@@ -30,8 +30,8 @@ export class GapScanner implements RangeSource {
     return this.#store.readRevision;
   }
 
-  get count(): number {
-    return this.#store.count;
+  get keyCount(): number {
+    return this.#store.keyCount;
   }
 
   /** Like {@link Store.scan}. A scan must end before the next one begins. */

@@ -35,7 +35,7 @@ export function hashHistory(store: Store, revision: number): number | undefined 
     for (const version of store.scan(ALL_KEYS, compactedRevision)) addVersion(version);
   if (bytes > HASH_BYTES_MAX) return undefined;
   let hash = crc32c(encodeUtf8('key'));
-  for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.sub - b.sub)) {
+  for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.subRevision - b.subRevision)) {
     const { key, value } = encodeVersionRow(version);
     hash = crc32c(value, 0, value.length, crc32c(key, 0, key.length, hash));
   }

@@ -17,12 +17,12 @@ import type { Store } from './store.ts';
 export const KEY_VALUE_OVERHEAD_BYTES = 64;
 
 /** What a range query reads from: the store, or a view of it for one operation. */
-export type RangeSource = Pick<Readonly<Store>, 'scan' | 'readRevision' | 'count'>;
+export type RangeSource = Pick<Readonly<Store>, 'scan' | 'readRevision' | 'keyCount'>;
 
 export function toKeyValue(version: Version): KeyValue {
   return {
     key: version.key,
-    createRevision: version.created,
+    createRevision: version.createRevision,
     modRevision: version.revision,
     version: version.version,
     lease: version.lease,
@@ -66,7 +66,7 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
     revision: store.readRevision,
     keyValues,
     more,
-    count: isWholeKeyspace ? store.count : count,
+    count: isWholeKeyspace ? store.keyCount : count,
   };
 }
 
@@ -133,8 +133,8 @@ function matchesFilters(version: Version, query: RangeQuery): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
   if (minModRevision !== 0 && version.revision < minModRevision) return false;
   if (maxModRevision !== 0 && version.revision > maxModRevision) return false;
-  if (minCreateRevision !== 0 && version.created < minCreateRevision) return false;
-  return maxCreateRevision === 0 || version.created <= maxCreateRevision;
+  if (minCreateRevision !== 0 && version.createRevision < minCreateRevision) return false;
+  return maxCreateRevision === 0 || version.createRevision <= maxCreateRevision;
 }
 
 /** Returns a comparator for the order that a query requests. Key-values that compare as equal stay in key order. */
@@ -150,7 +150,7 @@ function createAscendingComparator({ sortTarget }: RangeQuery): (a: Version, b: 
     case 'version':
       return (a, b) => a.version - b.version;
     case 'createRevision':
-      return (a, b) => a.created - b.created;
+      return (a, b) => a.createRevision - b.createRevision;
     case 'modRevision':
       return (a, b) => a.revision - b.revision;
     case 'value':

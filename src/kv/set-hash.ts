@@ -11,13 +11,13 @@ export class SetHash {
   #sumB = 0;
 
   /** Adds a version with all its fields. The version must not be in the set yet. */
-  addVersion({ key, value, revision, sub, created, version, lease }: Version): void {
+  addVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): void {
     resetLanes();
     mixText(key);
     mixText(value);
     mixInteger(revision);
-    mix(sub);
-    mixInteger(created);
+    mix(subRevision);
+    mixInteger(createRevision);
     mixInteger(version);
     if (lease !== 0n) mixBigInteger(lease);
     finalizeLanes();

@@ -20,8 +20,8 @@ export interface StoreCounters {
   readonly revision: number;
   readonly compactedRevision: number;
   readonly isCompactedAtZero?: boolean | undefined;
-  readonly count: number;
-  readonly bytes: number;
+  readonly keyCount: number;
+  readonly liveBytes: number;
   readonly historyBytes: number;
   /** The hash of all changes so far, as sixteen hexadecimal digits. */
   readonly hash: string;
@@ -30,7 +30,14 @@ export interface StoreCounters {
 /** The read-only view of a store. */
 export type StoreReader = Pick<
   Readonly<Store>,
-  'revision' | 'compactedRevision' | 'count' | 'bytes' | 'historyBytes' | 'getAtRevision' | 'scan' | 'checkRevision'
+  | 'revision'
+  | 'compactedRevision'
+  | 'keyCount'
+  | 'liveBytes'
+  | 'historyBytes'
+  | 'getAtRevision'
+  | 'scan'
+  | 'checkRevision'
 >;
 
 /**
@@ -48,9 +55,9 @@ export class Store {
    */
   isCompactedAtZero: boolean = false;
   /** The number of keys that exist. */
-  count: number = 0;
+  keyCount: number = 0;
   /** The total size of the keys that exist and of their values. */
-  bytes: number = 0;
+  liveBytes: number = 0;
   /** The estimated size of the replaced and deleted versions that are not compacted yet. It is the same on all replicas. */
   historyBytes: number = 0;
   /** The hash of all changes so far. */
@@ -80,8 +87,8 @@ export class Store {
 
   get counters(): StoreCounters {
     assert(this.#changes.length === 0, 'Expected no write in progress');
-    const { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash } = this;
-    return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.toHex() };
+    const { revision, compactedRevision, isCompactedAtZero, keyCount, liveBytes, historyBytes, hash } = this;
+    return { revision, compactedRevision, isCompactedAtZero, keyCount, liveBytes, historyBytes, hash: hash.toHex() };
   }
 
   /** Returns the current version of a key, or undefined if the key does not exist. */
@@ -124,17 +131,17 @@ export class Store {
       // Reusing the previous key string saves memory, because all versions of a key then share one string.
       key: previous?.key ?? key,
       revision,
-      sub: this.#changes.length,
-      created: previous === undefined ? revision : previous.created,
+      subRevision: this.#changes.length,
+      createRevision: previous === undefined ? revision : previous.createRevision,
       version: previous === undefined ? 1 : previous.version + 1,
       lease,
       value,
     };
     if (previous === undefined) {
-      this.count += 1;
-      this.bytes += key.length + value.length;
+      this.keyCount += 1;
+      this.liveBytes += key.length + value.length;
     } else {
-      this.bytes += value.length - previous.value.length;
+      this.liveBytes += value.length - previous.value.length;
       this.#addToHistoryBytes(previous);
     }
     this.#add(version);
@@ -144,11 +151,11 @@ export class Store {
   /** Deletes a key. @param previous its current version, from {@link get} */
   delete(previous: Version): void {
     const { key, value } = previous;
-    this.count -= 1;
-    this.bytes -= key.length + value.length;
+    this.keyCount -= 1;
+    this.liveBytes -= key.length + value.length;
     this.#addToHistoryBytes(previous);
-    const sub = this.#changes.length;
-    this.#add({ key, revision: this.revision + 1, sub, created: 0, version: 0, lease: 0n, value: '' });
+    const subRevision = this.#changes.length;
+    this.#add({ key, revision: this.revision + 1, subRevision, createRevision: 0, version: 0, lease: 0n, value: '' });
     this.recordProgress(previous);
   }
 
@@ -191,8 +198,8 @@ export class Store {
     this.revision = counters.revision;
     this.compactedRevision = counters.compactedRevision;
     this.isCompactedAtZero = counters.isCompactedAtZero === true;
-    this.count = counters.count;
-    this.bytes = counters.bytes;
+    this.keyCount = counters.keyCount;
+    this.liveBytes = counters.liveBytes;
     this.historyBytes = counters.historyBytes;
     if (!this.hash.restore(counters.hash)) return false;
     if (counters.compactedRevision > 0) this.#engine.compact(counters.compactedRevision - 1);

@@ -40,7 +40,7 @@ const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the lead
 
 export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
-  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;
   readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
   /** Stops the node if `error` is a storage error, and rethrows any other error. */
   failStorage(error: unknown): void;
@@ -144,7 +144,7 @@ class OpenBackup implements Backup {
  */
 function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
-  const { compactedRevision, count: keyCount } = machine.store;
+  const { compactedRevision, keyCount } = machine.store;
   const meta = buildMetaKeyValues(node);
   const capturedLeases = [...machine.leases.values()];
   const history = yield* checkpoints.engine.collectHistory(compactedRevision);
@@ -216,7 +216,7 @@ function buildMetaKeyValues({ machine, raft }: BackupContext): readonly BoltKeyV
   const valuesByName: Readonly<Record<string, Uint8Array>> = {
     // Without this field and the term, etcd 3.6 rejects the file as coming from etcd 3.4.
     confState: encodeUtf8(JSON.stringify({ voters, learners, auto_leave: false })),
-    consistent_index: encodeBigEndian(machine.applied),
+    consistent_index: encodeBigEndian(machine.appliedIndex),
     ...(compactedRevision > 0 && {
       finishedCompactRev: compactedRevisionKey,
       scheduledCompactRev: compactedRevisionKey,

@@ -17,7 +17,7 @@ type CheckMessage = EnvelopeOf<'corruptionCheck'>;
 
 export interface CorruptionCheckOptions {
   readonly id: NodeId;
-  readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'stateHash'>;
   /** Returns all members, including this node. */
   readonly getMembers: () => readonly NodeId[];
   readonly send: (to: NodeId, message: CheckMessage) => void;
@@ -55,7 +55,7 @@ export class CorruptionCheck {
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     this.#beginCheck(lastIndex);
     this.#sendToAll({ kind: 'corruptionCheck', index: lastIndex, hash: '' });
-    this.onApplied(this.#options.machine.applied);
+    this.onApplied(this.#options.machine.appliedIndex);
   }
 
   /** Call this right after the state machine has applied the entry at `index`, before it applies the next entry. */
@@ -72,7 +72,7 @@ export class CorruptionCheck {
   receive(from: NodeId, { index, hash }: CheckMessage): void {
     this.#beginCheck(index);
     if (index === this.#checkIndex && hash !== '') this.#hashes.set(from, hash);
-    this.onApplied(this.#options.machine.applied);
+    this.onApplied(this.#options.machine.appliedIndex);
     this.#compareHashes();
   }
 

@@ -85,7 +85,7 @@ export interface DiskQuotaContext extends EventSink {
   readonly metrics: Pick<Metrics, 'syncDurations'>;
   readonly handshakes: Pick<Handshakes, 'bootIds'>;
   readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes'>;
-  readonly logStore: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
+  readonly logStore: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isSegmentFileCurrent'>;
   readonly machine: Pick<StateMachine, 'store'>;
   readonly raft: Pick<Raft, 'step'>;
   /** Installs the snapshot that is part of a write. */
@@ -158,7 +158,7 @@ export class DiskQuota {
   #isDirectoryGone(): boolean {
     const { handshakes, logStore } = this.#node;
     try {
-      return !handshakes.bootIds.isCurrentIdOnDisk || !logStore.isInPlace;
+      return !handshakes.bootIds.isCurrentIdOnDisk || !logStore.isSegmentFileCurrent;
     } catch (error) {
       const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
@@ -214,7 +214,7 @@ export class DiskQuota {
     if (reason !== undefined)
       return `It cannot complete its writes, ${this.describe(reason)}: ${BLOCK_REASON_TEXTS[reason].remedy}`;
     const { options, machine } = this.#node;
-    if (this.spareBytes >= WARNING_BYTES + machine.store.bytes * WARNING_RATIO) return undefined;
+    if (this.spareBytes >= WARNING_BYTES + machine.store.liveBytes * WARNING_RATIO) return undefined;
     return `Its disk is nearly full: "${options.directory}" has ${formatMebibytes(this.freeBytes)} left, and ${formatMebibytes(this.freeBytes - this.spareBytes)} of it are reserved for the next snapshot and for elections; free some space soon`;
   }
 

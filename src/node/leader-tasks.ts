@@ -38,7 +38,7 @@ interface PendingCompaction {
 export interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
-  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'findDueCompaction'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
   readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes'>;
   /** The time of the current turn. */
@@ -83,7 +83,7 @@ export class LeaderTasks {
     const { raft, machine, quota } = this.#node;
     // The last entry in a leader's log is from its own term.
     const term = raft.isLeader ? raft.log.last.term : undefined;
-    const leaderTerm = raft.log.term(machine.applied) === term ? term : undefined;
+    const leaderTerm = raft.log.term(machine.appliedIndex) === term ? term : undefined;
     // Leadership is tracked even while the disk is not writable, so that a deposed leader stops advancing the lease clock.
     if (leaderTerm !== this.#leaderTerm) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.syncToCheckpoint(nowMs);
@@ -108,7 +108,11 @@ export class LeaderTasks {
     const clockMs =
       this.#leaderTerm !== undefined && quota.canWrite ? this.#clock.takeDueCheckpoint(nowMs, true) : undefined;
     if (clockMs === undefined) return false;
-    const clockProposal = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
+    const clockProposal = this.#createProposal({
+      kind: 'leaseClock',
+      clockMs,
+      leaderAppliedIndex: machine.appliedIndex,
+    });
     raft.step(nowMs, { kind: 'propose', proposals: [clockProposal] });
     return true;
   }
@@ -146,13 +150,13 @@ export class LeaderTasks {
     const clock = this.#clock;
     this.#leasesDueMs = clock.nextDueMs(nowMs);
     if (nowMs < this.#leasesDueMs) return [];
-    const { applied } = this.#node.machine;
+    const { appliedIndex: leaderAppliedIndex } = this.#node.machine;
     const operations: Operation[] = clock
       .takeExpired(nowMs, LEASES_PER_TURN_MAX)
       .filter((id) => !this.#revokingLeaseIds.has(id))
-      .map((id) => ({ kind: 'leaseRevoke', id, applied }));
+      .map((id) => ({ kind: 'leaseRevoke', id, leaderAppliedIndex }));
     const clockMs = clock.takeDueCheckpoint(nowMs);
-    if (clockMs !== undefined) operations.push({ kind: 'leaseClock', clockMs, applied });
+    if (clockMs !== undefined) operations.push({ kind: 'leaseClock', clockMs, leaderAppliedIndex });
     this.#leasesDueMs = clock.nextDueMs(nowMs);
     return operations;
   }
@@ -162,7 +166,7 @@ export class LeaderTasks {
     const { machine, options, checkpoints } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
     const index = this.#pendingCompaction?.index;
-    if (index !== undefined && machine.applied >= index) this.#pendingCompaction = undefined;
+    if (index !== undefined && machine.appliedIndex >= index) this.#pendingCompaction = undefined;
     if (this.#pendingCompaction !== undefined || nowMs < this.#compactionRetryMs) return undefined;
     const dueRevision = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
     if (dueRevision !== undefined) return dueRevision;
@@ -181,9 +185,9 @@ export class LeaderTasks {
     const { machine, options, raft, quota } = this.#node;
     if (options.historyBytesMax !== undefined) return options.historyBytesMax;
     if (raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space') return 0;
-    const { revision, compactedRevision, bytes } = machine.store;
+    const { revision, compactedRevision, liveBytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
-    const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
+    const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, liveBytes * HISTORY_RATIO_MAX);
     return Math.max(0, Math.min(usualBytesMax, quota.spareBytes / 4));
   }
 

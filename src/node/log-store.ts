@@ -131,10 +131,11 @@ export class LogStore {
   }
 
   /**
-   * Whether the file of the current segment is intact, and has not been replaced by an older copy (see {@link Wal.isInPlace}).
+   * Whether the file of the current segment is intact, and has not been replaced by an older copy
+   * (see {@link Wal.isSegmentFileCurrent}).
    */
-  get isInPlace(): boolean {
-    return this.#wal.isInPlace;
+  get isSegmentFileCurrent(): boolean {
+    return this.#wal.isSegmentFileCurrent;
   }
 
   get walBytes(): number {

@@ -26,7 +26,7 @@ export interface ReadinessContext extends ExclusionContext {
 }
 
 export interface ReadyCheckContext extends ReadinessContext {
-  readonly machine: Pick<StateMachine, 'applied'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex'>;
   readonly requests: Pick<RequestTracker, 'submit'>;
 }
 
@@ -42,7 +42,7 @@ export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => v
     // A node that has just started may have been rejected in the meantime.
     const reason = findNotReadyReason(node) ?? lagMessage;
     onReply(
-      reason === undefined ? { kind: 'ok', index: node.machine.applied } : createErrorReply('unavailable', reason),
+      reason === undefined ? { kind: 'ok', index: node.machine.appliedIndex } : createErrorReply('unavailable', reason),
     );
   });
 }

@@ -134,5 +134,5 @@ export function getParentPath(path: string): string {
 
 /** Formats the reason for rejecting an undamaged file that has a newer format. */
 export function describeNewerFormat(foundFormat: number, supportedFormat: number): string {
-  return `its format is ${foundFormat}, this program reads up to ${supportedFormat}; start a later version of it`;
+  return `it has format ${foundFormat}, but this program supports only formats up to ${supportedFormat}; upgrade oxide-kv`;
 }

@@ -43,7 +43,7 @@ function* mergeRuns<T>(
 }
 
 export function compareRevisions(a: Version, b: Version): number {
-  return a.revision - b.revision || a.sub - b.sub;
+  return a.revision - b.revision || a.subRevision - b.subRevision;
 }
 
 /** Selects the versions that a compaction to `compactedRevision` keeps. The input must be in the order of `compareVersions`. */

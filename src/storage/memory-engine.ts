@@ -70,9 +70,10 @@ export class MemoryEngine implements VersionEngine {
   }
 
   put(version: Version): void {
-    const { key, revision, sub } = version;
+    const { key, revision, subRevision } = version;
     assert(Number.isSafeInteger(revision) && revision > 0, 'Revision out of range');
-    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSubRevision);
+    const isInOrder =
+      revision > this.#lastRevision || (revision === this.#lastRevision && subRevision > this.#lastSubRevision);
     assert(isInOrder, 'Versions must be put in revision order');
     const previous = this.#newestByKey.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
@@ -80,7 +81,7 @@ export class MemoryEngine implements VersionEngine {
     this.#newestByKey.set(key, linkedVersion);
     if (previous === undefined) this.#keys.insert(key);
     this.#lastRevision = revision;
-    this.#lastSubRevision = sub;
+    this.#lastSubRevision = subRevision;
     this.#updateCounters(linkedVersion, 1);
     if (previous !== undefined || isTombstone(linkedVersion)) this.#enqueueForCompaction(linkedVersion);
   }
@@ -168,7 +169,7 @@ export class MemoryEngine implements VersionEngine {
     }
     this.#addKeyVersions(keyVersions, versionsToQueue);
     // oxlint-disable-next-line no-array-sort -- the array is not shared
-    versionsToQueue.sort((a, b) => a.revision - b.revision || a.sub - b.sub);
+    versionsToQueue.sort((a, b) => a.revision - b.revision || a.subRevision - b.subRevision);
     for (const linkedVersion of versionsToQueue) this.#enqueueForCompaction(linkedVersion);
   }
 
@@ -197,10 +198,11 @@ export class MemoryEngine implements VersionEngine {
       linkedVersion = linkVersion(version, linkedVersion);
       if (shouldQueue) versionsToQueue.push(linkedVersion);
       this.#updateCounters(linkedVersion, 1);
-      const { revision, sub } = linkedVersion;
-      if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSubRevision)) continue;
+      const { revision, subRevision } = linkedVersion;
+      if (revision < this.#lastRevision || (revision === this.#lastRevision && subRevision < this.#lastSubRevision))
+        continue;
       this.#lastRevision = revision;
-      this.#lastSubRevision = sub;
+      this.#lastSubRevision = subRevision;
     }
     if (linkedVersion === undefined) return;
     assert(!this.#newestByKey.has(linkedVersion.key), 'The versions of a key must be adjacent');
@@ -244,7 +246,7 @@ export class MemoryEngine implements VersionEngine {
         for (let isLast = false; !isLast; version = version?.previous) {
           // The newest version at or below the compacted revision is the last one needed.
           isLast = version === undefined || version.revision <= compactedRevision;
-          const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSubRevision;
+          const isAfterFreeze = version?.revision === lastRevision && version.subRevision > lastSubRevision;
           if (
             version !== undefined &&
             !isAfterFreeze &&
@@ -304,8 +306,8 @@ export class MemoryEngine implements VersionEngine {
 
 /** Copies the version field by field, because objects made with a spread take twice the memory. */
 function linkVersion(
-  { key, revision, sub, created, version, lease, value }: Version,
+  { key, revision, subRevision, createRevision, version, lease, value }: Version,
   previous: LinkedVersion | undefined,
 ): LinkedVersion {
-  return { key, revision, sub, created, version, lease, value, previous };
+  return { key, revision, subRevision, createRevision, version, lease, value, previous };
 }

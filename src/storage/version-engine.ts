@@ -13,10 +13,10 @@ export interface Version {
   readonly key: string;
   /** The revision of the change, from 1 to 2^53 - 1. A revision changes a key at most once. */
   readonly revision: number;
-  /** The sub-revision, as in etcd: the position of this change among the changes of its revision, starting at 0. */
-  readonly sub: number;
-  /** The revision of the put that created the key (etcd's `create_revision`). It is 0 for a tombstone. */
-  readonly created: number;
+  /** The position of this change among the changes of its revision, starting at 0. */
+  readonly subRevision: number;
+  /** The revision of the put that created the key. It is 0 for a tombstone. */
+  readonly createRevision: number;
   /** The number of puts since the key was created, starting at 1. It is 0 for a tombstone, which marks a deletion. */
   readonly version: number;
   /** The id of the lease that the key is attached to, which may be any signed 64-bit integer. 0n means no lease. */
@@ -90,7 +90,10 @@ export interface VersionEngine {
    * like undefined, because replicas remove compacted tombstones at different times.
    */
   get(key: string, revision: number): Version | undefined;
-  /** Adds a version, whose (revision, sub) must be higher than all earlier ones. It is not durable until the next checkpoint. */
+  /**
+   * Adds a version, whose (revision, subRevision) must be higher than all earlier ones. It is not durable until the next
+   * checkpoint.
+   */
   put(version: Version): void;
   /**
    * Yields the newest version of each key that exists at `revision`, in key order.

@@ -20,14 +20,14 @@ const PLAIN_LINE_PATTERN =
 const PLAIN_TEXT_PATTERN = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
-export function formatVersion({ key, value, revision, sub, created, version, lease }: Version): string {
-  if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub });
+export function formatVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): string {
+  if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub: subRevision });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const textFields =
     PLAIN_TEXT_PATTERN.test(key) && PLAIN_TEXT_PATTERN.test(value)
       ? `"key":"${key}","value":"${value}"`
       : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
-  const numberFields = `"revision":${revision},"sub":${sub},"created":${created},"version":${version}`;
+  const numberFields = `"revision":${revision},"sub":${subRevision},"created":${createRevision},"version":${version}`;
   return `{${textFields},${numberFields}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
 }
 
@@ -66,14 +66,26 @@ export function parseVersion(line: string, lineNumber: number): Version {
   const fields = parseJson(line);
   if (!isObject(fields)) throw createCorruptionError(lineNumber, 'it is not a JSON object');
   const key = decodeJsonBytes(fields['key']);
-  const { revision, sub, created = 0, version = 0, lease = '0' } = fields;
+  const { revision, sub: subRevision, created: createRevision = 0, version = 0, lease = '0' } = fields;
   const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
   const hasValidTypes =
-    isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLeaseId(lease);
+    isNatural(revision) &&
+    isNatural(subRevision) &&
+    isNatural(createRevision) &&
+    isNatural(version) &&
+    isLeaseId(lease);
   if (key === undefined || value === undefined || !hasValidTypes)
     throw createCorruptionError(lineNumber, 'it is not a version');
-  const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
-  const isConsistent = revision > 0 && created <= revision && created > 0 === version > 0;
+  const parsed = {
+    key,
+    revision,
+    subRevision,
+    createRevision,
+    version,
+    lease: lease === '0' ? 0n : BigInt(lease),
+    value,
+  };
+  const isConsistent = revision > 0 && createRevision <= revision && createRevision > 0 === version > 0;
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text.
   // Formatting takes several times as long as matching `PLAIN_LINE_PATTERN`, so the pattern is tried first.
   if (!isConsistent || !(PLAIN_LINE_PATTERN.test(line) || formatVersion(parsed) === line))

@@ -7,8 +7,8 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 
 const ALL_KEYS = { start: '', end: undefined };
 
-function describeVersion({ key, revision, sub, created, version, lease, value }: Version): string {
-  return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
+function describeVersion({ key, revision, subRevision, createRevision, version, lease, value }: Version): string {
+  return `${key}@${revision}.${subRevision}/${createRevision}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
 }
 
 /** Formats the key-values at `compactedRevision`, the changes since that revision, and the current key-values. */
@@ -34,18 +34,18 @@ export function formatContents(
 /** Writes `count` random versions. A higher `batch` number gives higher revisions. */
 export function writeVersionBatch(engine: VersionEngine, batch: number, count = 12): void {
   const random = new Random(`round ${batch}`);
-  const liveKeys = new Map<string, { readonly created: number; readonly version: number }>();
+  const liveKeys = new Map<string, { readonly createRevision: number; readonly version: number }>();
   for (let i = 1; i <= count; i++) {
     const revision = batch * 1000 + i;
     const key = `k${random.int(0, 8)}`;
     if (random.chance(0.2)) {
       liveKeys.delete(key);
-      engine.put({ key, revision, sub: 0, created: 0, version: 0, lease: 0n, value: '' });
+      engine.put({ key, revision, subRevision: 0, createRevision: 0, version: 0, lease: 0n, value: '' });
       continue;
     }
-    const { created, version } = liveKeys.get(key) ?? { created: revision, version: 0 };
-    liveKeys.set(key, { created, version: version + 1 });
+    const { createRevision, version } = liveKeys.get(key) ?? { createRevision: revision, version: 0 };
+    liveKeys.set(key, { createRevision, version: version + 1 });
     const value = 'v'.repeat(random.int(0, 40));
-    engine.put({ key, revision, sub: 0, created, version: version + 1, lease: 0n, value });
+    engine.put({ key, revision, subRevision: 0, createRevision, version: version + 1, lease: 0n, value });
   }
 }

@@ -138,7 +138,7 @@ function putOne(store: CheckpointStore, keys: KeyValueGenerator, i: number): voi
   const revision = i + 1;
   const key = keys.key(i).toString('latin1');
   const value = keys.value(i).toString('latin1');
-  store.engine.put({ key, revision, sub: 0, created: revision, version: 1, lease: 0n, value });
+  store.engine.put({ key, revision, subRevision: 0, createRevision: revision, version: 1, lease: 0n, value });
 }
 
 /** Measures the time to open the engine and read a key. Throws if the key has the wrong value. */

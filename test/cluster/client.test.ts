@@ -169,7 +169,7 @@ test('a remote client can neither choose a session id nor advance the clock that
     { kind: 'openSession', id: 77 },
     {
       kind: 'operation',
-      operation: { kind: 'leaseClock', clockMs: 2 ** 50, applied: 1 },
+      operation: { kind: 'leaseClock', clockMs: 2 ** 50, leaderAppliedIndex: 1 },
       session: undefined,
     },
   ];

@@ -130,7 +130,7 @@ class CompactionFixture {
       const revision = (this.#revision += 1);
       const key = `key ${String(revision % 100).padStart(3, '0')}`;
       const value = `value ${revision}`.padEnd(50, '.');
-      this.store.engine.put({ key, revision, sub: 0, created: revision, version: 1, lease: 0n, value });
+      this.store.engine.put({ key, revision, subRevision: 0, createRevision: revision, version: 1, lease: 0n, value });
     }
     const writer = this.store.beginCheckpoint({ index: this.#revision, term: 1 }, []);
     while (!writer.advance());

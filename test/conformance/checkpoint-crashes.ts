@@ -13,11 +13,11 @@ import {
   DIRECTORY,
   type StoreFactory,
   readContents,
-  deliverParts,
+  deliverChunks,
   getSourceIdentity,
   newDisk,
   openSource,
-  readParts,
+  readChunks,
   saveCheckpoint,
   writeRandomVersions,
 } from '../support/checkpoints.ts';
@@ -69,7 +69,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
 
   const source = openSource(sender);
   const identity = getSourceIdentity(sender, source);
-  const parts = readParts(source);
+  const chunks = readChunks(source);
 
   const scenarios: readonly Scenario[] = [
     { name: 'a checkpoint', run: (store) => void saveCheckpoint(store, { index: 9, term: 2 }, ['new']) },
@@ -77,7 +77,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
       name: 'receiving and installing a snapshot',
       run: (store) => {
         const incoming = store.receive(identity);
-        deliverParts(incoming, parts, new Random('way'));
+        deliverChunks(incoming, chunks, new Random('way'));
         while (incoming.verify().kind === 'inProgress');
         store.install(incoming);
       },
@@ -127,7 +127,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
         for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
           const { fs, store, oldContents } = prepareStore();
           const incoming = store.receive(identity);
-          deliverParts(incoming, parts, new Random('way'));
+          deliverChunks(incoming, chunks, new Random('way'));
           while (incoming.verify().kind === 'inProgress');
           let callsLeft = n;
           fs.intercept = ({ kind }) => {
@@ -299,7 +299,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     writeRandomVersions(new VersionWriter([target.engine]), random, random.int(0, 20));
     const source = openSource(store);
     const incoming = target.receive(getSourceIdentity(store, source));
-    deliverParts(incoming, readParts(source), random);
+    deliverChunks(incoming, readChunks(source), random);
     source.close();
     while (incoming.verify().kind === 'inProgress');
     target.install(incoming);

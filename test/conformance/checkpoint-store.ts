@@ -16,12 +16,12 @@ import {
   type StoreFactory,
   readContents,
   copyDisk,
-  deliverParts,
+  deliverChunks,
   listFiles,
   getSourceIdentity,
   newDisk,
   openSource,
-  readParts,
+  readChunks,
   saveCheckpoint,
   writeRandomVersions,
   transfer,
@@ -185,8 +185,8 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
     test('a snapshot source returns the same bytes on every read, each time in a new buffer', () => {
       const { store } = createStoreWithCheckpoint();
       const source = openSource(store);
-      const parts = readParts(source);
-      const originalBytes = Buffer.concat(parts.map(([, bytes]) => bytes));
+      const chunks = readChunks(source);
+      const originalBytes = Buffer.concat(chunks.map(([, bytes]) => bytes));
       expect(originalBytes.length).toBe(source.totalBytes);
       expect(crc32(originalBytes)).toBe(source.crc32);
       const random = new Random('source');
@@ -199,7 +199,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       }
       const second = openSource(store);
       expect([second.totalBytes, second.crc32]).toEqual([source.totalBytes, source.crc32]);
-      expect(Buffer.concat(readParts(second).map(([, bytes]) => bytes)).equals(originalBytes)).toBe(true);
+      expect(Buffer.concat(readChunks(second).map(([, bytes]) => bytes)).equals(originalBytes)).toBe(true);
       source.close();
       second.close();
     });
@@ -223,7 +223,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         totalBytes: source.totalBytes,
         crc32: source.crc32,
       });
-      deliverParts(incoming, readParts(source), new Random('old'));
+      deliverChunks(incoming, readChunks(source), new Random('old'));
       expect(verifyIncoming(incoming)).toBe('valid');
       target.install(incoming);
       expect(readContents(target)).toEqual(firstContents);
@@ -233,7 +233,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       secondSource.close();
     });
 
-    test('a checkpoint is installed durably and unchanged, although the network drops and duplicates some of its parts', () => {
+    test('a checkpoint is installed durably and unchanged, although the network drops and duplicates some of its chunks', () => {
       for (const seed of ['a', 'b', 'c']) {
         const { store } = createStoreWithCheckpoint(seed);
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
@@ -278,7 +278,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       saveCheckpoint(store, { index: 9, term: 2 }, ['big']);
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
-      const parts = readParts(source);
+      const chunks = readChunks(source);
       // The last UNSYNCED_BYTES_MAX bytes are not trusted after a crash, so the transfer must be longer than that.
       expect(source.totalBytes).toBeGreaterThan(1.1 * UNSYNCED_BYTES_MAX);
       let { fs, store: target } = createStoreWithCheckpoint('another');
@@ -286,7 +286,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       const random = new Random('receiving');
       for (const interruption of ['restart', 'cut'] as const) {
         const incoming = target.receive(identity);
-        deliverParts(incoming, parts, random, 0.97 * identity.totalBytes);
+        deliverChunks(incoming, chunks, random, 0.97 * identity.totalBytes);
         expect(incoming.isComplete).toBe(false);
         if (interruption === 'restart') incoming.close();
         target.close();
@@ -298,7 +298,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         resumed.close();
       }
       const incoming = target.receive(identity);
-      deliverParts(incoming, parts, random);
+      deliverChunks(incoming, chunks, random);
       expect(verifyIncoming(incoming)).toBe('valid');
       expect(target.install(incoming)).toEqual(store.newestCheckpoint);
       expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
@@ -310,27 +310,27 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       saveCheckpoint(store, { index: 9, term: 2 }, ['sent']);
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
-      const parts = readParts(source);
+      const chunks = readChunks(source);
       const random = new Random('damage');
       const target = open(newDisk());
       for (let i = 0; i < 30; i++) {
         const incoming = target.receive(identity);
         const damagedByte = random.int(0, identity.totalBytes - 1);
-        const damaged = parts.map(([offset, bytes]) => {
+        const damaged = chunks.map(([offset, bytes]) => {
           const copy = bytes.slice();
           const damageOffset = damagedByte - offset;
           if (damageOffset >= 0 && damageOffset < copy.length)
             copy[damageOffset] = (copy[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
           return [offset, copy] as const;
         });
-        deliverParts(incoming, damaged, random);
+        deliverChunks(incoming, damaged, random);
         expect(verifyIncoming(incoming), `byte ${damagedByte}`).toBe('damaged');
         expect(() => target.install(incoming)).toThrow();
         incoming.discard();
       }
       for (const mismatch of [{ crc32: 1 }, { index: 10 }, { term: 3 }]) {
         const incoming = target.receive({ ...identity, ...mismatch });
-        deliverParts(incoming, parts, random);
+        deliverChunks(incoming, chunks, random);
         expect(verifyIncoming(incoming)).toBe('damaged');
         incoming.discard();
       }
@@ -343,18 +343,18 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       saveCheckpoint(store, { index: 9, term: 2 });
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
-      const parts = readParts(source);
+      const chunks = readChunks(source);
       const fs = newDisk();
       const target = open(fs);
       const emptyBytes = fs.usedBytes;
       const first = target.receive(identity);
-      deliverParts(first, parts, new Random('others'));
+      deliverChunks(first, chunks, new Random('others'));
       expect(verifyIncoming(first)).toBe('valid');
       first.close();
       expect(fs.usedBytes).toBeGreaterThan(emptyBytes);
       const second = target.receive({ ...identity, crc32: 7 });
       expect(fs.usedBytes).toBe(emptyBytes);
-      deliverParts(second, parts, new Random('others'));
+      deliverChunks(second, chunks, new Random('others'));
       expect(verifyIncoming(second)).toBe('damaged');
       second.discard();
       second.discard();

@@ -112,7 +112,12 @@ export function describeVersionEngine(
       const tombstone = writer.delete('a');
       writer.nextRevision(LATEST_REVISION - writer.revision);
       const last = writer.put('a', encodeUtf8('again'));
-      expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, LATEST_REVISION]);
+      expect([first.subRevision, second.createRevision, second.version, last.createRevision]).toEqual([
+        1,
+        4,
+        2,
+        LATEST_REVISION,
+      ]);
       const expectedByRevision: readonly (readonly [number, Version | undefined])[] = [
         [0, undefined],
         [3, undefined],

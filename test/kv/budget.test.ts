@@ -57,7 +57,7 @@ class Replica {
   apply(operation: Operation, limits?: Partial<Budget>): OperationResult {
     const budget = limits && { budget: { ...BUDGET, ...limits } };
     const bytes = encodeCommand({ kind: 'operation', operation, session: undefined, ...budget });
-    const response = this.machine.apply(this.machine.applied + 1, bytes);
+    const response = this.machine.apply(this.machine.appliedIndex + 1, bytes);
     return response.kind === 'done' ? response.result : expect.fail(response.kind);
   }
 
@@ -68,7 +68,7 @@ class Replica {
 
   /** Flushes the engine, and lets it remove the compacted versions. */
   flushAndCompact(): void {
-    const flush = this.#lsm?.beginCheckpoint({ index: this.machine.applied, term: 1 }, []);
+    const flush = this.#lsm?.beginCheckpoint({ index: this.machine.appliedIndex, term: 1 }, []);
     while (flush?.advance() === false);
     while (this.#engine.doBackgroundWork());
   }
@@ -166,7 +166,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', markLongIfTit
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
       replica.putKeys(3, '', 7n);
-      replica.machine.restore(replica.machine.applied, replica.machine.formatStateLines());
+      replica.machine.restore(replica.machine.appliedIndex, replica.machine.formatStateLines());
       const putWithLease = (i: number): ReturnType<typeof createPut> => createPut(formatKey(i), '', 7n);
       expect(replica.apply(txn(putWithLease(3), txn(putWithLease(4))), limits)).toMatchObject({
         reason: 'leaseFull',
@@ -180,7 +180,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', markLongIfTit
       const zeroLimits = { keysVisitedMax: 0, keysChangedMax: 0 };
       expect(replica.apply({ kind: 'leaseRevoke', id: 7n }, zeroLimits).kind).toBe('leaseRevoke');
       expect(replica.apply({ kind: 'compact', revision: 5 }, zeroLimits).kind).toBe('compact');
-      expect(replica.machine.store.count).toBe(1);
+      expect(replica.machine.store.keyCount).toBe(1);
     },
   );
 
@@ -318,7 +318,7 @@ describe('the budget', () => {
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));
     for (const operation of [...operations, deleteRange(K_PREFIX)])
-      machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
+      machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(operation)));
     const getSpy = vi.spyOn(engine, 'get');
     const keys: string[] = [];
     // The 30 puts have the revisions 2 to 31, so revision 32 is the deletion of all keys.

@@ -15,7 +15,7 @@ import { ModelEngine } from '../support/model-engine.ts';
 const EMPTY_VALUE = new Uint8Array(0);
 
 function apply(machine: StateMachine, operation: Operation): void {
-  machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
+  machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(operation)));
 }
 
 /** Reads all changes after a revision. Returns one list per response, with the revision of each change in that response. */
@@ -65,7 +65,7 @@ describe('ChangeLog', () => {
         if (random.chance(0.05)) watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate the installation of a snapshot. The engine keeps its versions, but the in-memory queue of recent changes is
         // cleared.
-        if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
+        if (random.chance(0.02)) machine.restore(machine.appliedIndex, machine.formatStateLines());
         for (const watch of watches) {
           if (random.chance(0.8)) continue;
           const { range, after } = watch;

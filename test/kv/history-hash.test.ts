@@ -17,7 +17,7 @@ beforeEach(() => {
 });
 
 function apply(operation: Operation): void {
-  machine.apply(machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
+  machine.apply(machine.appliedIndex + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
 }
 
 const queryHash = (revision: number): unknown => machine.query({ kind: 'hash', revision });

@@ -72,15 +72,15 @@ class LeaseCluster {
           break;
         }
         case 'leaseRevoke': {
-          const { id, applied = 0 } = operation;
+          const { id, leaderAppliedIndex = 0 } = operation;
           // Ignore the revocation if the lease is gone, or was renewed after the leader proposed the revocation.
-          if ((table.get(id)?.begunAt ?? Infinity) > applied) break;
+          if ((table.get(id)?.renewedAtIndex ?? Infinity) > leaderAppliedIndex) break;
           table.revoke(id);
           if (isLeader) this.#checkRevocation(id);
           break;
         }
         case 'leaseClock':
-          table.applyCheckpoint(operation.clockMs, operation.applied);
+          table.applyCheckpoint(operation.clockMs, operation.leaderAppliedIndex);
           break;
         default:
           unreachable(operation);
@@ -125,9 +125,10 @@ class LeaseCluster {
     const { random, log } = this;
     const { clock, appliedIndex } = leader;
     const timeMs = leader.toLocalMs(this.nowMs);
-    for (const id of clock.takeExpired(timeMs, 3)) log.push({ kind: 'leaseRevoke', id, applied: appliedIndex });
+    for (const id of clock.takeExpired(timeMs, 3))
+      log.push({ kind: 'leaseRevoke', id, leaderAppliedIndex: appliedIndex });
     const clockMs = clock.takeDueCheckpoint(timeMs);
-    if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, applied: appliedIndex });
+    if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, leaderAppliedIndex: appliedIndex });
     const id = BigInt(random.int(1, LEASE_COUNT));
     if (random.chance(0.2))
       log.push({ kind: 'leaseGrant', id, ttlSeconds: random.int(1, random.chance(0.5) ? 5 : 100) });

@@ -19,7 +19,7 @@ class TestStore {
   readonly machine = new StateMachine(new MemoryEngine());
 
   set(key: string, value: Uint8Array): void {
-    this.machine.apply(this.machine.applied + 1, encodeCommand(createLogCommand(createPut(key, toLatin1(value)))));
+    this.machine.apply(this.machine.appliedIndex + 1, encodeCommand(createLogCommand(createPut(key, toLatin1(value)))));
   }
 
   /** Reads one page, and passes the query and the result through their codecs. */

@@ -45,7 +45,7 @@ class Replica {
   }
 
   apply(command: Command): Result {
-    return this.machine.apply(this.machine.applied + 1, encodeCommand(command));
+    return this.machine.apply(this.machine.appliedIndex + 1, encodeCommand(command));
   }
 
   write(operation: Operation): Result {
@@ -72,12 +72,12 @@ class Replica {
     const { machine: original } = this;
     const pageQuery = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const pageJson = JSON.stringify(original.query(pageQuery), (_, value: unknown) => toJsonValue(value));
-    const writer = this.#store.beginCheckpoint({ index: original.applied, term: 1 }, original.formatStateLines());
+    const writer = this.#store.beginCheckpoint({ index: original.appliedIndex, term: 1 }, original.formatStateLines());
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();
     this.machine = new StateMachine(this.#store.engine);
-    this.machine.restore(original.applied, this.#store.newestCheckpoint?.state ?? []);
+    this.machine.restore(original.appliedIndex, this.#store.newestCheckpoint?.state ?? []);
     expect(this.machine.stateHash()).toBe(original.stateHash());
     expect(this.machine.sessionCount).toBe(original.sessionCount);
     expect(JSON.stringify(this.machine.query(pageQuery), (_, value: unknown) => toJsonValue(value))).toBe(pageJson);
@@ -119,7 +119,7 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
     { kind: 'leaseGrant', id, ttlSeconds: random.pick([-MAX_INT, 0, LEASE_TTL_SECONDS_MAX, MAX_INT]) },
     { kind: 'leaseKeepAlive', id: lease },
     { kind: 'leaseRevoke', id: lease },
-    { kind: 'leaseClock', clockMs: machine.leases.clockMs + random.int(0, 2 ** 30), applied: MAX_INT },
+    { kind: 'leaseClock', clockMs: machine.leases.clockMs + random.int(0, 2 ** 30), leaderAppliedIndex: MAX_INT },
     { kind: 'compact', revision: random.pick([-MAX_INT, 0, machine.store.revision, MAX_INT]) },
   ]);
 }
@@ -130,14 +130,14 @@ function applyRandomCommands(replica: Replica, random: Random, count: number): v
     const { machine } = replica;
     const id = random.pick([1, 2, SESSIONS_MAX, MAX_INT]);
     if (random.chance(0.05)) replica.apply({ kind: 'openSession', id });
-    const seq = random.chance(0.05) ? MAX_INT - random.int(0, 40) : machine.applied + 1;
-    const ackedBelow = random.chance(0.02) ? machine.applied : 0;
+    const seq = random.chance(0.05) ? MAX_INT - random.int(0, 40) : machine.appliedIndex + 1;
+    const ackedBelow = random.chance(0.02) ? machine.appliedIndex : 0;
     const operation = random.chance(0.5)
       ? generateExtremeOperation(random, machine)
       : generateOperation(random, machine.store.revision);
     // Skip range operations on a large store, because a wide deletion would take the store below its size limits.
     if (
-      machine.store.count > 1000 &&
+      machine.store.keyCount > 1000 &&
       /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toJsonValue(value)))
     )
       continue;

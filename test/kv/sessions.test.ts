@@ -23,7 +23,7 @@ beforeEach(() => {
 });
 
 function apply(command: Command): Result {
-  return machine.apply(machine.applied + 1, encodeCommand(command));
+  return machine.apply(machine.appliedIndex + 1, encodeCommand(command));
 }
 
 function openSession(): number {
@@ -77,7 +77,7 @@ describe('a session', () => {
     expect(putInSession(id, 1, 'a')).toEqual(firstResponse);
     expect(readStoredValue()).toBe('b');
     expect(machine.stateHash()).toBe(hash);
-    expect(machine.applied).toBe(4);
+    expect(machine.appliedIndex).toBe(4);
   });
 
   it('recognizes a retry by its sequence number, whatever operation it contains', () => {
@@ -148,7 +148,7 @@ describe('a session', () => {
   it('is reported as expired if it was never opened, and applies nothing', () => {
     expect(putInSession(99, 1, 'a')).toEqual({ kind: 'sessionExpired', id: 99 });
     expect(readStoredValue()).toBeUndefined();
-    expect(machine.applied).toBe(1);
+    expect(machine.appliedIndex).toBe(1);
   });
 
   it('shares nothing with another session', () => {
@@ -177,7 +177,7 @@ describe('a session', () => {
     const cas = createLogCommand({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
     const casResponse = apply(cas);
     const copy = new StateMachine(engine);
-    copy.restore(machine.applied, machine.formatStateLines());
+    copy.restore(machine.appliedIndex, machine.formatStateLines());
     machine = copy;
     expect(putInSession(id, 1, 'v1').kind).toBe('sessionRejected');
     expect(putInSession(id, 2, 'v2')).toEqual(responses[1]);
@@ -220,7 +220,7 @@ describe('the session table', () => {
     const [first = 0, second = 0] = ids;
     putInSession(first, 1, 'a');
     const copy = new StateMachine(engine);
-    copy.restore(machine.applied, machine.formatStateLines());
+    copy.restore(machine.appliedIndex, machine.formatStateLines());
     machine = copy;
     openSession();
     expect(putInSession(second, 1, 'b').kind).toBe('sessionExpired');

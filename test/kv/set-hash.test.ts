@@ -16,7 +16,7 @@ function generateText(bytes: number): string {
 }
 
 function createVersion(key: string, value: string): Version {
-  return { key, value, revision: 2 ** 40 + 7, sub: 1, created: 3, version: 2, lease: -5n };
+  return { key, value, revision: 2 ** 40 + 7, subRevision: 1, createRevision: 3, version: 2, lease: -5n };
 }
 
 function hashValue(value: string): string {

@@ -24,7 +24,7 @@ import { ModelEngine } from '../support/model-engine.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
 function applyCommand(machine: StateMachine, command: Command): ReturnType<StateMachine['apply']> {
-  return machine.apply(machine.applied + 1, encodeCommand(command));
+  return machine.apply(machine.appliedIndex + 1, encodeCommand(command));
 }
 
 function apply(machine: StateMachine, operation: Operation): OperationResult {
@@ -47,7 +47,7 @@ function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMac
   const engine = new ModelEngine();
   for (const version of sourceEngine.versions) engine.put(version);
   const copy = new StateMachine(engine);
-  copy.restore(machine.applied, machine.formatStateLines());
+  copy.restore(machine.appliedIndex, machine.formatStateLines());
   return copy;
 }
 
@@ -75,7 +75,7 @@ describe('StateMachine', () => {
         }
         let bytes = 0;
         for (const { key, value } of model.keyValues.values()) bytes += key.length + value.length;
-        expect([machine.store.count, machine.store.bytes]).toEqual([model.keyValues.size, bytes]);
+        expect([machine.store.keyCount, machine.store.liveBytes]).toEqual([model.keyValues.size, bytes]);
         expect(new Set(machine.leases.ids())).toEqual(new Set(model.leases.keys()));
       }
     },
@@ -104,7 +104,7 @@ describe('StateMachine', () => {
       const engine = new ModelEngine();
       for (const version of replicaEngine.versions) engine.put(version);
       const restoredReplica = new StateMachine(engine);
-      restoredReplica.restore(replica.applied, replica.formatStateLines());
+      restoredReplica.restore(replica.appliedIndex, replica.formatStateLines());
       expect(restoredReplica.stateHash()).toBe(machine.stateHash());
       expect(restoredReplica.query({ kind: 'hash', revision: 0 })).toEqual(
         machine.query({ kind: 'hash', revision: 0 }),
@@ -133,9 +133,9 @@ describe('StateMachine', () => {
       [{ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 }, put('a', '1')],
       [
         { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 },
-        { kind: 'leaseClock', clockMs: 5, applied: 1 },
+        { kind: 'leaseClock', clockMs: 5, leaderAppliedIndex: 1 },
       ],
-      [{ kind: 'leaseClock', clockMs: 5, applied: 0 }],
+      [{ kind: 'leaseClock', clockMs: 5, leaderAppliedIndex: 0 }],
       [{ kind: 'compact', revision: 1 }],
       [put('a', '1'), { kind: 'deleteRange', range: { start: 'a', end: 'b' }, prevKv: false }],
     ];
@@ -188,7 +188,7 @@ describe('StateMachine', () => {
     apply(machine, put('k', '1', 7n));
     const lines = machine.formatStateLines();
     const restoreFrom = (stateLines: readonly string[]): (() => void) => {
-      return () => new StateMachine(engine).restore(machine.applied, stateLines);
+      return () => new StateMachine(engine).restore(machine.appliedIndex, stateLines);
     };
     expect(restoreFrom(lines)).not.toThrow();
     for (let i = 0; i < lines.length; i++) {
@@ -213,7 +213,7 @@ describe('StateMachine', () => {
   it('rejects bytes that are not a command, and applies nothing', () => {
     const machine = new StateMachine(new ModelEngine());
     expect(() => machine.apply(1, Uint8Array.of(0x15, 0, 0x99))).toThrow(CorruptionError);
-    expect(machine.applied).toBe(0);
+    expect(machine.appliedIndex).toBe(0);
   });
 
   it('tracks the size of its history across a restart and a compaction', () => {

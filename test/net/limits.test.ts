@@ -145,7 +145,7 @@ describe('validateRequest()', () => {
 
 describe('a write that a node accepts', () => {
   test('cannot set the clock that lease expiry is based on, since a client could then expire all leases', () => {
-    const operation = { kind: 'leaseClock', clockMs: 2 ** 50, applied: 1 } as const;
+    const operation = { kind: 'leaseClock', clockMs: 2 ** 50, leaderAppliedIndex: 1 } as const;
     expect(validateRequest(createWriteRequest(operation))).toMatchObject({ code: 'bad_request' });
   });
 

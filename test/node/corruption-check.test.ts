@@ -24,7 +24,7 @@ class Replicas {
         const id = i + 1;
         const getApplied = (): number => this.#appliedIndexes.get(id) ?? 0;
         const machine = {
-          get applied() {
+          get appliedIndex() {
             return getApplied();
           },
           stateHash: () => `${state} at ${getApplied()}`,

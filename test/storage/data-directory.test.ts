@@ -111,7 +111,7 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      ['{"format":4,"anything":true}', StorageError, /is 4, this program reads up to 3; start a later version/],
+      ['{"format":4,"anything":true}', StorageError, /has format 4, but this program supports only formats up to 3/],
       ['{"format":3,"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
       ['{"format":3,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],

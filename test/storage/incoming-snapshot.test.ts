@@ -132,7 +132,7 @@ describe('IncomingSnapshot', () => {
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
       kind: 'newerFormat',
-      reason: 'its format is 3, this program reads up to 2; start a later version of it',
+      reason: 'it has format 3, but this program supports only formats up to 2; upgrade oxide-kv',
     });
   });
 

@@ -108,16 +108,16 @@ function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision:
 describe('MemoryEngine', () => {
   test('put() rejects a version that is not newer than all earlier ones', () => {
     const { engine } = createFilledEngine('order', 10);
-    const version = { key: 'x', revision: 20, sub: 3, created: 20, version: 1, lease: 0n, value: '' };
+    const version = { key: 'x', revision: 20, subRevision: 3, createRevision: 20, version: 1, lease: 0n, value: '' };
     engine.put(version);
     for (const overrides of [
       { key: 'y' },
-      { key: 'y', sub: 2 },
-      { key: 'y', revision: 19, sub: 9 },
+      { key: 'y', subRevision: 2 },
+      { key: 'y', revision: 19, subRevision: 9 },
       { key: 'y', revision: 2 ** 53 },
     ])
       expect(() => engine.put({ ...version, ...overrides })).toThrow(/Revision|revision order/);
-    expect(() => engine.put({ ...version, sub: 4 })).toThrow('changes a key at most once');
+    expect(() => engine.put({ ...version, subRevision: 4 })).toThrow('changes a key at most once');
     expect(engine.get('y', LATEST_REVISION)).toBeUndefined();
   });
 
@@ -235,7 +235,7 @@ describe('MemoryEngine', () => {
   test('replace() loads the versions of another engine, and closes open iterators', () => {
     const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
-    copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
+    copy.put({ key: 'old', revision: 5000, subRevision: 0, createRevision: 5000, version: 1, lease: 0n, value: '' });
     const openScan = copy.scan(ALL_KEYS, LATEST_REVISION);
     copy.replace(engine.changes(ALL_KEYS, 0, LATEST_REVISION));
     expect(openScan.next().done).toBe(true);
@@ -265,7 +265,7 @@ describe('MemoryEngine', () => {
     for (let revision = 1; revision <= 100; revision++) {
       // `repeat` is avoided, because its strings would share memory.
       const value = Buffer.alloc(1_000_000, revision).toString('latin1');
-      engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
+      engine.put({ key: 'k', revision, subRevision: 0, createRevision: 1, version: revision, lease: 0n, value });
     }
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
     const usedMbBeforeCompaction = measureUsedMb();
@@ -279,7 +279,7 @@ describe('MemoryEngine', () => {
     const engine = new MemoryEngine();
     const put = (revision: number, bytes: number): void => {
       const value = 'x'.repeat(bytes);
-      engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
+      engine.put({ key: 'k', revision, subRevision: 0, createRevision: 1, version: revision, lease: 0n, value });
     };
     for (let revision = 1; revision <= 3000; revision++) put(revision, revision <= 2990 ? 10 : 100_000);
     expect(engine.findCompactionRevision(2_000_000)).toBe(0);

@@ -34,7 +34,7 @@ describe('a newer format', () => {
     writeSealedJson(fs, 'data', 'node.json', { format: 9 });
     expect(() => readSealedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
-        'Cannot read "data/node.json": its format is 9, this program reads up to 3; start a later version of it',
+        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 3; upgrade oxide-kv',
       ),
     );
   });
@@ -50,14 +50,14 @@ describe('a newer format', () => {
     fs.overwriteFile('wal/000001.wal', header);
     expect(() => Wal.open({ fs, directory: 'wal' })).toThrow(
       new StorageError(
-        'Cannot open segment "wal/000001.wal": its format is 9, this program reads up to 1; start a later version of it',
+        'Cannot open segment "wal/000001.wal": it has format 9, but this program supports only formats up to 1; upgrade oxide-kv',
       ),
     );
   });
 
   test('is rejected in cluster.json', () => {
     expect(() => openCluster(9)).toThrow(
-      /^Cannot read ".*\/cluster.json": its format is 9, this program reads up to 2; start a later version of it$/,
+      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 2; upgrade oxide-kv$/,
     );
   });
 });

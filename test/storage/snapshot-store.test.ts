@@ -309,7 +309,7 @@ describe('SnapshotStore', () => {
     fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
-      /^Cannot open snapshot ".*9.jsonl": its format is 3, this program reads up to 2; start a later version of it$/,
+      /^Cannot open snapshot ".*9.jsonl": it has format 3, but this program supports only formats up to 2; upgrade oxide-kv$/,
     );
   });
 

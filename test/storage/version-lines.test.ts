@@ -10,13 +10,13 @@ import { describeVersion } from '../support/version-model.ts';
 const VERSION: Version = {
   key: 'a',
   revision: 5,
-  sub: 2,
-  created: 3,
+  subRevision: 2,
+  createRevision: 3,
   version: 2,
   lease: 0n,
   value: 'x',
 };
-const TOMBSTONE: Version = { ...VERSION, created: 0, version: 0, value: '' };
+const TOMBSTONE: Version = { ...VERSION, createRevision: 0, version: 0, value: '' };
 
 describe('formatVersion() and parseVersion()', () => {
   test('round-trip random versions', () => {
@@ -24,12 +24,12 @@ describe('formatVersion() and parseVersion()', () => {
     const generateText = (max: number): string =>
       String.fromCharCode(...Array.from({ length: random.int(0, max) }, () => random.int(0, 255)));
     for (let i = 0; i < 3000; i++) {
-      const created = random.int(1, 2 ** 50);
+      const createRevision = random.int(1, 2 ** 50);
       const original: Version = {
         key: random.chance(0.5) ? generateText(4) : `key ${i}`,
-        revision: created + random.int(0, 2 ** 52),
-        sub: random.int(0, 9),
-        created,
+        revision: createRevision + random.int(0, 2 ** 52),
+        subRevision: random.int(0, 9),
+        createRevision,
         version: random.int(1, 2 ** 40),
         lease: random.chance(0.5) ? 0n : BigInt.asIntN(64, BigInt(random.uint32()) << 31n),
         value: random.chance(0.5) ? generateText(6) : textToLatin1(generateText(6)),
@@ -44,7 +44,7 @@ describe('formatVersion() and parseVersion()', () => {
 
   test('round-trip the extreme values of all fields', () => {
     for (const lease of [-(2n ** 63n), 2n ** 63n - 1n, 1n]) {
-      const version = { ...VERSION, revision: 2 ** 53 - 1, created: 2 ** 53 - 1, lease };
+      const version = { ...VERSION, revision: 2 ** 53 - 1, createRevision: 2 ** 53 - 1, lease };
       expect(describeVersion(parseVersion(formatVersion(version), 1))).toBe(describeVersion(version));
     }
   });

@@ -102,38 +102,38 @@ export function getSourceIdentity(store: CheckpointStore, source: SnapshotSource
   return { index, term, totalBytes: source.totalBytes, crc32: source.crc32 };
 }
 
-/** Reads all parts of a source with their offsets, in order. */
-export function readParts(source: SnapshotSource): readonly (readonly [number, Uint8Array])[] {
-  const parts: (readonly [number, Uint8Array])[] = [];
+/** Reads all chunks of a source with their offsets, in order. */
+export function readChunks(source: SnapshotSource): readonly (readonly [number, Uint8Array])[] {
+  const chunks: (readonly [number, Uint8Array])[] = [];
   for (let offset = 0; offset < source.totalBytes;) {
     const bytes = source.read(offset);
-    if (bytes.length === 0 || bytes.length > 65_536) expect.fail(`Invalid part size: ${bytes.length} bytes`);
-    parts.push([offset, bytes]);
+    if (bytes.length === 0 || bytes.length > 65_536) expect.fail(`Invalid chunk size: ${bytes.length} bytes`);
+    chunks.push([offset, bytes]);
     offset += bytes.length;
   }
-  return parts;
+  return chunks;
 }
 
 /**
- * Delivers parts as an unreliable network would: some are lost, duplicated or out of order. Stops once `stopAtBytes` bytes have
+ * Delivers chunks as an unreliable network would: some are lost, duplicated or out of order. Stops once `stopAtBytes` bytes have
  * arrived.
  */
-export function deliverParts(
+export function deliverChunks(
   incoming: IncomingCheckpoint,
-  parts: readonly (readonly [number, Uint8Array])[],
+  chunks: readonly (readonly [number, Uint8Array])[],
   random: Random,
   stopAtBytes = Infinity,
 ): void {
   for (let tries = 0; !incoming.isComplete && incoming.receivedBytes < stopAtBytes; tries++) {
-    if (tries > parts.length * 100 + 1000) expect.fail('The parts never arrive');
-    const firstMissingIndex = parts.findIndex(([offset, bytes]) => offset + bytes.length > incoming.receivedBytes);
-    const part = parts[firstMissingIndex + (random.chance(0.4) ? 0 : random.int(0, 5))];
-    if (part === undefined || random.chance(0.2)) continue;
-    const [offset, bytes] = part;
+    if (tries > chunks.length * 100 + 1000) expect.fail('The chunks never arrive');
+    const firstMissingIndex = chunks.findIndex(([offset, bytes]) => offset + bytes.length > incoming.receivedBytes);
+    const chunk = chunks[firstMissingIndex + (random.chance(0.4) ? 0 : random.int(0, 5))];
+    if (chunk === undefined || random.chance(0.2)) continue;
+    const [offset, bytes] = chunk;
     const { receivedBytes } = incoming;
     incoming.write(offset, bytes);
     const end = offset <= receivedBytes ? offset + bytes.length : receivedBytes;
-    if (incoming.receivedBytes < end) expect.fail('A part that continues the received bytes was not accepted');
+    if (incoming.receivedBytes < end) expect.fail('A chunk that continues the received bytes was not accepted');
   }
 }
 
@@ -150,7 +150,7 @@ export function verifyIncoming(incoming: IncomingCheckpoint): string {
 export function transfer(sender: CheckpointStore, receiver: CheckpointStore, random: Random): IncomingCheckpoint {
   const source = openSource(sender);
   const incoming = receiver.receive(getSourceIdentity(sender, source));
-  deliverParts(incoming, readParts(source), random);
+  deliverChunks(incoming, readChunks(source), random);
   source.close();
   expect(verifyIncoming(incoming)).toBe('valid');
   return incoming;

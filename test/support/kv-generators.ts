@@ -115,8 +115,8 @@ export function generateOperation(random: Random, revision: number): Operation {
   if (kind < 80) return generateTxn(random, revision);
   if (kind < 82) return { kind: 'compact', revision: random.int(revision - 20, revision + 1) };
   if (kind < 90) return { kind: 'leaseGrant', id, ttlSeconds: random.int(-1, 100) };
-  const applied = random.int(0, 2 * revision);
-  if (kind < 94) return { kind: 'leaseRevoke', id, ...(random.chance(0.5) && { applied }) };
+  const leaderAppliedIndex = random.int(0, 2 * revision);
+  if (kind < 94) return { kind: 'leaseRevoke', id, ...(random.chance(0.5) && { leaderAppliedIndex }) };
   if (kind < 97) return { kind: 'leaseKeepAlive', id };
-  return { kind: 'leaseClock', clockMs: random.int(0, 90_000), applied };
+  return { kind: 'leaseClock', clockMs: random.int(0, 90_000), leaderAppliedIndex };
 }

@@ -32,8 +32,8 @@ export interface ModelEvent {
 interface ModelLease {
   readonly ttlSeconds: number;
   /**
-   * The log index of the entry that granted or renewed the lease. A `leaseClock` entry resets it to 0 if its `applied` is at
-   * least this index.
+   * The log index of the entry that granted or renewed the lease. A `leaseClock` entry resets it to 0 if its
+   * `leaderAppliedIndex` is at least this index.
    */
   renewedAtIndex: number;
 }
@@ -146,10 +146,10 @@ export class KvModel {
         return { ...operation, revision: this.revision, ttlSeconds: lease?.ttlSeconds ?? 0 };
       }
       case 'leaseRevoke': {
-        const { kind, id, applied = Infinity } = operation;
+        const { kind, id, leaderAppliedIndex = Infinity } = operation;
         const lease = this.leases.get(id);
         if (lease === undefined) throw new RejectionError('leaseNotFound');
-        if (lease.renewedAtIndex > applied) return { kind, id, revision: this.revision };
+        if (lease.renewedAtIndex > leaderAppliedIndex) return { kind, id, revision: this.revision };
         this.leases.delete(id);
         const allKeyValues = selectRange(this.#keyValues, { start: '', end: undefined });
         for (const keyValue of allKeyValues) if (keyValue.lease === operation.id) this.#remove(keyValue);
@@ -159,7 +159,7 @@ export class KvModel {
         if (operation.clockMs < this.#clockMs) break;
         this.#clockMs = operation.clockMs;
         for (const lease of this.leases.values())
-          if (lease.renewedAtIndex <= operation.applied) lease.renewedAtIndex = 0;
+          if (lease.renewedAtIndex <= operation.leaderAppliedIndex) lease.renewedAtIndex = 0;
         break;
       default:
         return unreachable(operation);

@@ -22,8 +22,8 @@ export class ModelEngine implements VersionEngine {
     const isNewer =
       last === undefined ||
       version.revision > last.revision ||
-      (version.revision === last.revision && version.sub > last.sub);
-    if (!isNewer) throw new Error(`version ${version.revision}.${version.sub} is not above the last one`);
+      (version.revision === last.revision && version.subRevision > last.subRevision);
+    if (!isNewer) throw new Error(`version ${version.revision}.${version.subRevision} is not above the last one`);
     if (this.get(version.key, version.revision)?.revision === version.revision)
       throw new Error(`revision ${version.revision} changes ${version.key} twice`);
     this.#versions.push(version);

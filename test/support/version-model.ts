@@ -82,9 +82,10 @@ function compareKeys(a: Version, b: Version): number {
 /** Formats a version as one line, so that versions can be compared as strings. */
 export function describeVersion(version: Version | undefined): string {
   if (version === undefined) return 'nothing';
-  const { key, revision, sub, created, value, lease } = version;
+  const { key, revision, subRevision, createRevision, value, lease } = version;
   const name = Buffer.from(key, 'latin1').toString('hex');
-  return `${name}@${revision}.${sub} created ${created} version ${version.version} lease ${lease} value ${value.length}:${crc32(fromLatin1(value))}`;
+  const valueText = `value ${value.length}:${crc32(fromLatin1(value))}`;
+  return `${name}@${revision}.${subRevision} created ${createRevision} version ${version.version} lease ${lease} ${valueText}`;
 }
 
 /** Collects everything that can be read from an engine, from `compactedRevision` on. */
@@ -121,10 +122,10 @@ export function finishBackgroundWork(engine: VersionEngine): number {
 
 /** Writes versions as a state machine does, keeping track of the history of each key. */
 export class VersionWriter {
-  readonly #liveKeys: Map<string, { readonly created: number; readonly version: number }> = new Map();
+  readonly #liveKeys: Map<string, { readonly createRevision: number; readonly version: number }> = new Map();
   readonly #engines: readonly VersionEngine[];
   revision: number;
-  #sub = -1;
+  #subRevision = -1;
 
   constructor(engines: readonly VersionEngine[], revision = 0) {
     this.#engines = engines;
@@ -133,23 +134,23 @@ export class VersionWriter {
 
   nextRevision(increment = 1): void {
     this.revision += increment;
-    this.#sub = -1;
+    this.#subRevision = -1;
   }
 
   put(key: string, value: Uint8Array, lease = 0n): Version {
-    const { created, version } = this.#liveKeys.get(key) ?? { created: this.revision, version: 0 };
-    this.#liveKeys.set(key, { created, version: version + 1 });
-    return this.#add({ key, created, version: version + 1, lease, value: toLatin1(value) });
+    const { createRevision, version } = this.#liveKeys.get(key) ?? { createRevision: this.revision, version: 0 };
+    this.#liveKeys.set(key, { createRevision, version: version + 1 });
+    return this.#add({ key, createRevision, version: version + 1, lease, value: toLatin1(value) });
   }
 
   delete(key: string): Version {
     this.#liveKeys.delete(key);
-    return this.#add({ key, created: 0, version: 0, lease: 0n, value: '' });
+    return this.#add({ key, createRevision: 0, version: 0, lease: 0n, value: '' });
   }
 
-  #add(fields: Omit<Version, 'revision' | 'sub'>): Version {
-    this.#sub += 1;
-    const version = { ...fields, revision: this.revision, sub: this.#sub };
+  #add(fields: Omit<Version, 'revision' | 'subRevision'>): Version {
+    this.#subRevision += 1;
+    const version = { ...fields, revision: this.revision, subRevision: this.#subRevision };
     for (const engine of this.#engines) engine.put(version);
     return version;
   }

@@ -150,12 +150,12 @@ function* verifyHash(file: ReadableFile, path: string): Generator<ReadProgress, 
 /** Parses a record of the bucket `key`. @throws OxideError if its revisions, version or lease id are out of range */
 function parseVersion(record: LocatedKeyValue): Version {
   const decoded = decodeVersionRow(record);
-  const { revision, created, version } = decoded;
+  const { revision, createRevision, version } = decoded;
   if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
   if (version === 0) return decoded;
-  if (created < 1 || created > revision || version > REVISION_MAX)
+  if (createRevision < 1 || createRevision > revision || version > REVISION_MAX)
     throwBadRequest(
-      `its revision is ${revision}, but it claims to be version ${version} of a key created at ${created}`,
+      `its revision is ${revision}, but it claims to be version ${version} of a key created at ${createRevision}`,
     );
   return { ...decoded, lease: convertLeaseId(decoded.lease) };
 }

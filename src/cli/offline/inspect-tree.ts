@@ -48,7 +48,7 @@ export function* inspectTree(
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
   const manifest = formatManifestName(foundManifest.number);
   return {
-    report: { manifest, horizon: state.horizon, checkpoint, levels: describeLevels(state) },
+    report: { manifest, horizon: state.compactedRevision, checkpoint, levels: describeLevels(state) },
     config,
     leftovers: listLeftovers(fs, root, { state, manifest, findings }),
   };
@@ -61,7 +61,7 @@ function* inspectTableFile(
   meta: TableMeta,
   { verify, findings }: InspectTreeOptions,
 ): Generator<ReadProgress, void> {
-  const path = getTablePath(root, meta.number);
+  const path = getTablePath(root, meta.fileNumber);
   const name = `lsm${path.slice(root.length)}`;
   const exists = findings.tryRead(name, () => fs.exists(path));
   if (exists === undefined) return;
@@ -98,7 +98,7 @@ function* inspectCheckpoint(
   { verify, findings }: InspectTreeOptions,
 ): Generator<ReadProgress, { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }> {
   if (checkpoint === undefined) return { checkpoint: undefined, config: undefined };
-  const path = getStatePath(root, checkpoint.number);
+  const path = getStatePath(root, checkpoint.fileNumber);
   const name = `lsm${path.slice(root.length)}`;
   const inspection = yield* inspectSnapshot(fs, path, { name, verify: false, findings });
   if (inspection === undefined) return { checkpoint: undefined, config: undefined };
@@ -117,14 +117,14 @@ function describeLevels({ levels }: TreeState): readonly LevelReport[] {
 
 function describeLevel(level: number, tables: readonly LevelTable[]): LevelReport {
   const metas = tables.map(({ meta }) => meta);
-  const { first, last } = computeKeyRange(tables);
+  const { firstKey, lastKey } = computeKeyRange(tables);
   return {
     level,
     tables: tables.length,
     bytes: sumTableBytes(tables),
-    versions: metas.reduce((sum, { versions }) => sum + versions, 0),
-    firstKey: first,
-    lastKey: last,
+    versions: metas.reduce((sum, { versionCount }) => sum + versionCount, 0),
+    firstKey,
+    lastKey,
     revisionMin: Math.min(...metas.map(({ revisionMin }) => revisionMin)),
     revisionMax: Math.max(...metas.map(({ revisionMax }) => revisionMax)),
   };
@@ -141,8 +141,8 @@ function listLeftovers(
 ): readonly string[] {
   const { state, manifest, findings } = tree;
   const referencedFiles = new Set([CURRENT_FILE_NAME, manifest]);
-  for (const { meta } of iterateTables(state.levels)) referencedFiles.add(getTablePath('', meta.number).slice(1));
-  if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.number).slice(1));
+  for (const { meta } of iterateTables(state.levels)) referencedFiles.add(getTablePath('', meta.fileNumber).slice(1));
+  if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.fileNumber).slice(1));
   const leftovers: string[] = [];
   findings.tryRead('lsm', () => {
     for (const name of fs.list(root)) {

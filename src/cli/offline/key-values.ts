@@ -53,7 +53,7 @@ export function openKeyValues(options: {
     if (newestCheckpoint !== undefined) machine.restore(newestCheckpoint.meta.index, newestCheckpoint.state);
     const log = readEntries(fs, path);
     applyAll(machine, log);
-    const { applied: index } = machine;
+    const { appliedIndex: index } = machine;
     const { revision } = machine.store;
     const range = { start: prefix, end: getPrefixEnd(prefix) };
     const commitIndex = Math.min(index, Math.max(log.commitIndex, newestCheckpoint?.meta.index ?? 0));
@@ -96,10 +96,10 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
 
 function applyAll(machine: Readonly<StateMachine>, { entries, damage }: LogEntries): void {
   for (const { kind, index, payload } of entries) {
-    if (index <= machine.applied) continue;
-    if (index !== machine.applied + 1 && damage !== undefined) return;
-    if (index !== machine.applied + 1)
-      throw new StorageError(`Cannot read keys: the log has no entry ${machine.applied + 1}`);
+    if (index <= machine.appliedIndex) continue;
+    if (index !== machine.appliedIndex + 1 && damage !== undefined) return;
+    if (index !== machine.appliedIndex + 1)
+      throw new StorageError(`Cannot read keys: the log has no entry ${machine.appliedIndex + 1}`);
     if (kind === 'command') machine.apply(index, payload);
     else machine.applyNoop(index);
   }

@@ -137,7 +137,7 @@ export class BackupRestorer {
     let index = 1;
     let bytesSinceReport = 0;
     for (const [keyIndex, location] of backup.keys.entries()) {
-      const version = { ...backup.readVersion(location), sub: stateBuilder.nextSubRevision(location) };
+      const version = { ...backup.readVersion(location), subRevision: stateBuilder.nextSubRevision(location) };
       store.engine.put(version);
       stateBuilder.add(version.key, version.value.length, version.lease);
       stateBuilder.hash.addVersion(version);
@@ -178,7 +178,7 @@ class RestoredStateBuilder {
   readonly #backup: VerifiedBackup;
   readonly #keysByLease = new Map<bigint, Set<string>>();
   #keyCount = 0;
-  #bytes = 0;
+  #liveBytes = 0;
   #revision = 0;
   #subRevision = 0;
 
@@ -196,7 +196,7 @@ class RestoredStateBuilder {
 
   add(key: string, valueBytes: number, lease: bigint): void {
     this.#keyCount += 1;
-    this.#bytes += key.length + valueBytes;
+    this.#liveBytes += key.length + valueBytes;
     if (lease === 0n) return;
     const keys = this.#keysByLease.get(lease) ?? new Set();
     this.#keysByLease.set(lease, keys.add(key));
@@ -208,17 +208,17 @@ class RestoredStateBuilder {
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#backup;
-    const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.toHex() };
+    const counters = { keyCount: this.#keyCount, liveBytes: this.#liveBytes, historyBytes: 0, hash: this.hash.toHex() };
     // The store counts as compacted up to its first revision, because a backup contains no history.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
-      const { remainingTtlMs: endsAtMs, grantedTtlSeconds } = leases.get(id) ?? {
+      const { remainingTtlMs: expiresAtMs, grantedTtlSeconds } = leases.get(id) ?? {
         remainingTtlMs: 1,
         grantedTtlSeconds: 1,
       };
       const keys = this.#keysByLease.get(id) ?? new Set<string>();
-      lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, begunAt: 0, endsAtMs, keys }));
+      lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, renewedAtIndex: 0, expiresAtMs, keys }));
     }
     return lines;
   }

@@ -73,21 +73,21 @@ export class Checkpoints {
   }
 
   /** Estimates the number of bytes that a checkpoint of this store has to write. */
-  estimateCheckpointBytes({ bytes, historyBytes, count }: StoreReader): number {
+  estimateCheckpointBytes({ liveBytes, historyBytes, keyCount }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
-    return (bytes + historyBytes) * BASE64_FACTOR + count * LINE_OVERHEAD_BYTES;
+    return (liveBytes + historyBytes) * BASE64_FACTOR + keyCount * LINE_OVERHEAD_BYTES;
   }
 
   /**
    * Returns the maximum number of bytes that the next LSM compaction can write: the size of levels 0 and 1, but never more than
    * the size of all data.
    */
-  estimateMergeBytes({ bytes, historyBytes }: StoreReader): number {
+  estimateMergeBytes({ liveBytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'memory') return 0;
     const [level0, level1] = stats.levels;
-    return Math.min((level0?.bytes ?? 0) + (level1?.bytes ?? 0), bytes + historyBytes);
+    return Math.min((level0?.bytes ?? 0) + (level1?.bytes ?? 0), liveBytes + historyBytes);
   }
 
   /** The serialized sessions and leases in the newest checkpoint. It is undefined if there is no checkpoint. */

@@ -62,7 +62,7 @@ export interface SnapshotterContext extends EventSink {
   readonly safetyHooks: Pick<SafetyHooks, 'selectSnapshotState'>;
   readonly checkpoints: Checkpoints;
   readonly logStore: Pick<LogStore, 'compact' | 'hasSegmentsToRemove' | 'removeNextSegment'>;
-  readonly machine: Pick<StateMachine, 'applied' | 'store' | 'formatStateLines'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'formatStateLines'>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly quota: Pick<
     DiskQuota,
@@ -198,12 +198,12 @@ export class Snapshotter {
 
   #beginIfDue(nowMs: number): void {
     const { checkpoints, machine, raft, safetyHooks, busyHeartbeat, env } = this.#node;
-    const { applied } = machine;
+    const { appliedIndex } = machine;
     const newestIndex = checkpoints.position.index;
-    if (!this.#isDue(applied - newestIndex, nowMs) && this.#requests.length === 0) return;
-    const term = raft.log.term(applied);
+    if (!this.#isDue(appliedIndex - newestIndex, nowMs) && this.#requests.length === 0) return;
+    const term = raft.log.term(appliedIndex);
     const requests = this.#requests;
-    if (applied <= newestIndex || term === undefined) {
+    if (appliedIndex <= newestIndex || term === undefined) {
       // Nothing was applied since the newest snapshot, so the existing snapshot satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
@@ -214,9 +214,9 @@ export class Snapshotter {
     const state = safetyHooks.selectSnapshotState(machine.formatStateLines());
     busyHeartbeat.finishWork(startMs);
     const estimatedBytes = this.#estimatedBytes;
-    const writer = checkpoints.begin({ index: applied, term }, raft.log.configAt(applied), state);
+    const writer = checkpoints.begin({ index: appliedIndex, term }, raft.log.configAt(appliedIndex), state);
     this.#currentSnapshot = {
-      index: applied,
+      index: appliedIndex,
       writer,
       estimatedBytes,
       loggedBytes: this.#loggedBytes,

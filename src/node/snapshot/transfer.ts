@@ -151,7 +151,7 @@ export class SnapshotTransfer {
     const { peers } = raft.status;
     const bytes = {
       walBytes: logStore.walBytes,
-      dataBytes: machine.store.bytes,
+      dataBytes: machine.store.liveBytes,
       spareBytes: quota.spareBytes,
     };
     return this.#retention.computeCompactionIndex({

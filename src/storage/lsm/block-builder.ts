@@ -35,17 +35,17 @@ export class BlockBuilder {
 
   /** Adds an entry of a data block. */
   add(version: Version): void {
-    const { revision, sub, created, lease, value } = version;
+    const { revision, subRevision, createRevision, lease, value } = version;
     const isTombstone = version.version === 0;
-    const isFirstPut = version.version === 1 && created === revision;
+    const isFirstPut = version.version === 1 && createRevision === revision;
     let flags = 0;
     let tailBytes = measureVarint(revision) + 1 + value.length;
     if (isTombstone) flags |= ENTRY_FLAGS.tombstone;
     else if (isFirstPut) flags |= ENTRY_FLAGS.firstPut;
-    else tailBytes += measureVarint(created) + measureVarint(version.version);
-    if (sub !== 0) {
-      flags |= ENTRY_FLAGS.sub;
-      tailBytes += measureVarint(sub);
+    else tailBytes += measureVarint(createRevision) + measureVarint(version.version);
+    if (subRevision !== 0) {
+      flags |= ENTRY_FLAGS.subRevision;
+      tailBytes += measureVarint(subRevision);
     }
     if (lease !== 0n) {
       flags |= ENTRY_FLAGS.lease;
@@ -55,10 +55,10 @@ export class BlockBuilder {
     this.#writeVarint(revision);
     this.#bytes[this.#length++] = flags;
     if (!isTombstone && !isFirstPut) {
-      this.#writeVarint(created);
+      this.#writeVarint(createRevision);
       this.#writeVarint(version.version);
     }
-    if (sub !== 0) this.#writeVarint(sub);
+    if (subRevision !== 0) this.#writeVarint(subRevision);
     if (lease !== 0n) {
       this.#view.setBigInt64(this.#length, lease, true);
       this.#length += 8;

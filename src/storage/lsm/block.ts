@@ -19,12 +19,12 @@ export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as co
 export type BlockKind = (typeof BLOCK_KINDS)[keyof typeof BLOCK_KINDS];
 
 /**
- * The flags of an entry in a data block. `sub` and `lease` mean that the entry stores that field. `firstPut` marks the put that
- * created the key, so the entry omits `created` and `version`.
+ * The flags of an entry in a data block. `subRevision` and `lease` mean that the entry stores that field. `firstPut` marks
+ * the put that created the key, so the entry omits `createRevision` and `version`.
  */
-export const ENTRY_FLAGS = { tombstone: 1, firstPut: 2, sub: 4, lease: 8 } as const;
+export const ENTRY_FLAGS = { tombstone: 1, firstPut: 2, subRevision: 4, lease: 8 } as const;
 
-const ALL_FLAGS = ENTRY_FLAGS.tombstone | ENTRY_FLAGS.firstPut | ENTRY_FLAGS.sub | ENTRY_FLAGS.lease;
+const ALL_FLAGS = ENTRY_FLAGS.tombstone | ENTRY_FLAGS.firstPut | ENTRY_FLAGS.subRevision | ENTRY_FLAGS.lease;
 
 /** Computes the checksum of a block. It covers the block's offset in the file, so that a misplaced block is invalid. */
 export function computeBlockChecksum(bytes: Uint8Array, start: number, end: number, offset: number): number {
@@ -287,16 +287,16 @@ export class Block {
     this.#position = start;
     const revision = this.#readVarint();
     const flags = bytes[this.#position++] ?? 0;
-    let created = 0;
+    let createRevision = 0;
     let version = 0;
     if ((flags & ENTRY_FLAGS.firstPut) !== 0) {
-      created = revision;
+      createRevision = revision;
       version = 1;
     } else if ((flags & ENTRY_FLAGS.tombstone) === 0) {
-      created = this.#readVarint();
+      createRevision = this.#readVarint();
       version = this.#readVarint();
     }
-    const sub = (flags & ENTRY_FLAGS.sub) === 0 ? 0 : this.#readVarint();
+    const subRevision = (flags & ENTRY_FLAGS.subRevision) === 0 ? 0 : this.#readVarint();
     let lease = 0n;
     if ((flags & ENTRY_FLAGS.lease) !== 0) {
       lease = readInt64(bytes, this.#position);
@@ -304,7 +304,15 @@ export class Block {
     }
     const length = end - this.#position;
     if (!(length >= 0) || flags > ALL_FLAGS) throw this.#createError(start, 'a version is out of bounds');
-    return { key, revision, sub, created, version, lease, value: readLatin1(bytes, this.#position, end) };
+    return {
+      key,
+      revision,
+      subRevision,
+      createRevision,
+      version,
+      lease,
+      value: readLatin1(bytes, this.#position, end),
+    };
   }
 
   #readRestartOffset(index: number): number {

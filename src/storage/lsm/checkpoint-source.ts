@@ -48,9 +48,9 @@ export class LsmCheckpointSource implements SnapshotSource {
     const { state, directory } = tree;
     const { header, bytes } = encodeHeader(state);
     const files = listStreamFiles(header);
-    const numbers = header.tables.map(({ meta }) => meta.number);
+    const numbers = header.tables.map(({ meta }) => meta.fileNumber);
     const paths = [
-      getStatePath(directory, state.checkpoint?.number ?? 0),
+      getStatePath(directory, state.checkpoint?.fileNumber ?? 0),
       ...numbers.map((number) => getTablePath(directory, number)),
     ];
     let start = bytes.length;

@@ -15,13 +15,14 @@ import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
 import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
-import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
+import { type Validator, tryValidate, expectNatural, expectFields } from '../../lib/validate.ts';
 import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { formatHex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
+import { formatTreeJson, parseTreeJson } from './tree-json.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
@@ -43,7 +44,7 @@ export interface StreamFile {
 export interface StreamHeader {
   readonly index: number;
   readonly term: number;
-  readonly state: StreamFile;
+  readonly stateFile: StreamFile;
   /** The tables are listed under the sender's file numbers. The receiver renumbers them. */
   readonly tables: readonly LevelTable[];
 }
@@ -51,7 +52,7 @@ export interface StreamHeader {
 const HEADER_VALIDATOR: Validator<StreamHeader> = expectFields({
   index: expectNatural(),
   term: expectNatural(),
-  state: expectFields({ bytes: expectNatural(1), crc32: expectNatural(0, 0xffff_ffff) }),
+  stateFile: expectFields({ bytes: expectNatural(1), crc32: expectNatural(0, 0xffff_ffff) }),
   tables: TABLES_VALIDATOR,
 });
 
@@ -62,9 +63,9 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   const { checkpoint, levels } = tree;
   assert(checkpoint !== undefined, 'Expected the tree to have a checkpoint');
   const { index, term } = checkpoint;
-  const state = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
-  const header = { index, term, state, tables: [...iterateTables(levels)] };
-  const json = encodeUtf8(JSON.stringify(header));
+  const stateFile = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
+  const header = { index, term, stateFile, tables: [...iterateTables(levels)] };
+  const json = encodeUtf8(formatTreeJson(header));
   if (json.length > STREAM_HEADER_BYTES_MAX)
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
   const fixedHeader = new Uint8Array(FIXED_HEADER_BYTES);
@@ -78,7 +79,7 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
 
 /** Lists the files of a stream in the order in which they are sent. */
 export function listStreamFiles(header: StreamHeader): readonly StreamFile[] {
-  return [header.state, ...header.tables.map(({ meta }) => meta)];
+  return [header.stateFile, ...header.tables.map(({ meta }) => meta)];
 }
 
 /** Computes the CRC-32 of a whole stream from the checksums of its files, without reading them. */
@@ -117,7 +118,7 @@ export function decodeHeader(
       reason: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
-  const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
+  const header = tryValidate(HEADER_VALIDATOR, parseTreeJson(decodeUtf8(json)));
   if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)

@@ -104,19 +104,19 @@ export class CompactionScheduler {
       this.#backoffCallsLeft -= 1;
       return false;
     }
-    const { levels, horizon } = this.#tree.state;
+    const { levels, compactedRevision } = this.#tree.state;
     const { options } = this.#tree;
-    const plan = pickCompaction({ levels, options, horizon, cursors: this.#cursors });
+    const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors });
     if (plan === undefined) return false;
     const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
-    if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).last;
+    if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).lastKey;
     return this.#runOrBackOff(() => (plan.isTrivialMove ? this.#moveTable(plan) : this.#startMerge(plan)));
   }
 
   #moveTable({ inputs, toLevel }: CompactionPlan): boolean {
     const table = at(inputs, 0);
-    const { number } = table.meta;
-    this.#tree.commit({ added: [{ ...table, level: toLevel }], removed: [number] });
+    const { fileNumber } = table.meta;
+    this.#tree.commit({ added: [{ ...table, level: toLevel }], removed: [fileNumber] });
     return true;
   }
 
@@ -130,7 +130,7 @@ export class CompactionScheduler {
       inputs: plan.inputs.map(({ meta }) => meta),
       firstNumber,
       lastNumber: firstNumber + outputsMax - 1,
-      horizon: tree.state.horizon,
+      compactedRevision: tree.state.compactedRevision,
       isDeepest: plan.isDeepest,
       freeBytesMin: readFreeBytes(tree.fs, directory) * RESERVED_SPACE_RATIO,
       options,
@@ -177,10 +177,10 @@ export class CompactionScheduler {
     job: CompactionJob,
     result: CompactionResult & { readonly kind: 'done' },
   ): boolean {
-    const horizon = job.isDeepest ? job.horizon : 0;
+    const compactedRevision = job.isDeepest ? job.compactedRevision : 0;
     this.#tree.commit({
-      added: result.outputs.map((meta) => ({ level: plan.toLevel, meta, horizon })),
-      removed: job.inputs.map(({ number }) => number),
+      added: result.outputs.map((meta) => ({ level: plan.toLevel, meta, compactedRevision })),
+      removed: job.inputs.map(({ fileNumber }) => fileNumber),
     });
     this.completedCount += 1;
     this.#nextBackoffCalls = BACKOFF_CALLS_MIN;
@@ -214,7 +214,7 @@ export class CompactionScheduler {
 /** Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are full. */
 function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): number {
   let versionCount = 0;
-  for (const { meta } of inputs) versionCount += meta.versions;
+  for (const { meta } of inputs) versionCount += meta.versionCount;
   const contentBytes = Math.max(1, tableBytesMax - TABLE_OVERHEAD_BYTES);
   return Math.min(versionCount, 2 * Math.ceil(sumTableBytes(inputs) / contentBytes) + 2);
 }

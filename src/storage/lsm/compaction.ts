@@ -19,14 +19,14 @@ import { Table } from './table.ts';
 
 /** Runs a compaction in short steps. The generator removes its files if it fails or is ended with `return()`. */
 export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<undefined, CompactionResult> {
-  const { directory, inputs, horizon, isDeepest } = job;
+  const { directory, inputs, compactedRevision, isDeepest } = job;
   /** The number of the table whose read threw an error. */
-  let failedTableNumber = at(inputs, 0).number;
+  let failedTableNumber = at(inputs, 0).fileNumber;
   function* readTable(table: Table): Run {
     try {
       yield* table.scanUncached();
     } catch (error) {
-      failedTableNumber = table.meta.number;
+      failedTableNumber = table.meta.fileNumber;
       throw error;
     }
   }
@@ -34,7 +34,7 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
   const cache = new BlockCache(0);
   const tables = inputs.map((meta) => new Table({ fs, directory, meta, cache }));
   try {
-    const keptVersions = dropCompacted(mergeRuns(tables.map(readTable)), horizon, isDeepest);
+    const keptVersions = dropCompacted(mergeRuns(tables.map(readTable)), compactedRevision, isDeepest);
     const outputs = yield* writeTables(fs, keptVersions, { ...job.options, ...job });
     if (outputs.length > 0) fs.syncDirectory(directory);
     return { kind: 'done', outputs };

@@ -18,7 +18,7 @@ export interface FlushOptions {
   /** The memtables are read-only, and sorted newest first. */
   readonly memtables: readonly MemoryEngine[];
   /** The compacted revision. Versions that a compaction to this revision would drop are not written. */
-  readonly horizon: number;
+  readonly compactedRevision: number;
   readonly checkpoint: Checkpoint;
 }
 
@@ -27,7 +27,7 @@ export interface FlushOptions {
  * wrote.
  */
 export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
-  const { tree, memtables, horizon, checkpoint } = options;
+  const { tree, memtables, compactedRevision, checkpoint } = options;
   const tableNumber = tree.reserveFileNumbers(2);
   yield undefined;
   const { fs, directory } = tree;
@@ -37,7 +37,7 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
   try {
     const runs = memtables.map((memtable) => memtable.changes(ALL_KEYS, 0, Number.MAX_SAFE_INTEGER));
     // Tombstones are kept, because they hide older versions in the tables.
-    const metas = yield* writeTables(fs, dropCompacted(mergeRuns(runs), horizon, false), {
+    const metas = yield* writeTables(fs, dropCompacted(mergeRuns(runs), compactedRevision, false), {
       directory,
       firstNumber: tableNumber,
       lastNumber: tableNumber,
@@ -45,7 +45,7 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
       blockBytes,
       bloomBitsPerKey,
     });
-    const addedTables = metas.map((meta) => ({ level: 0, meta, horizon: 0 }));
+    const addedTables = metas.map((meta) => ({ level: 0, meta, compactedRevision: 0 }));
     yield undefined;
     const stateFile = yield* writeStateFile(fs, directory, stateNumber, checkpoint);
     fs.syncDirectory(directory);
@@ -54,7 +54,7 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
       added: addedTables,
       removed: [],
       checkpoint: stateFile,
-      horizon: Math.max(horizon, tree.state.horizon),
+      compactedRevision: Math.max(compactedRevision, tree.state.compactedRevision),
     });
   } finally {
     // After a failed commit the manifest may refer to the files, so the tree decides when to remove them.

@@ -36,7 +36,7 @@ const PREFIX_LENGTH = 12;
 export function* sortHistoryExternally(
   tree: Tree,
   run: Run,
-  { horizon: compactedRevision, upToRevision }: { readonly horizon: number; readonly upToRevision: number },
+  { compactedRevision, upToRevision }: { readonly compactedRevision: number; readonly upToRevision: number },
 ): Generator<undefined, History> {
   const runBytesMax = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
   const filter = new CompactionFilter(compactedRevision);
@@ -44,7 +44,7 @@ export function* sortHistoryExternally(
   const close = (): void => {
     for (const table of tables.splice(0)) {
       table.close();
-      removeQuietly(tree.fs, getTablePath(tree.directory, table.meta.number));
+      removeQuietly(tree.fs, getTablePath(tree.directory, table.meta.fileNumber));
     }
   };
   let isDone = false;
@@ -110,10 +110,10 @@ function* stripRevisionPrefix(run: Run): Run {
   }
 }
 
-function encodeRevisionPrefix({ revision, sub }: Version): string {
+function encodeRevisionPrefix({ revision, subRevision }: Version): string {
   const revisionHighWord = Math.floor(revision / 2 ** 32);
   let prefix = '';
-  for (const word of [revisionHighWord, revision, sub])
+  for (const word of [revisionHighWord, revision, subRevision])
     prefix += String.fromCharCode((word >>> 24) & 0xff, (word >>> 16) & 0xff, (word >>> 8) & 0xff, word & 0xff);
   return prefix;
 }

@@ -22,9 +22,9 @@ export interface IncomingFiles {
   readonly identity: SnapshotIdentity;
   readonly header: StreamHeader;
   readonly headerBytes: number;
-  /** The checkpoint's files have the numbers from `firstNumber` up to, but not including, `nextNumber`. */
+  /** The checkpoint's files have the numbers from `firstNumber` up to, but not including, `nextFileNumber`. */
   readonly firstNumber: number;
-  readonly nextNumber: number;
+  readonly nextFileNumber: number;
 }
 
 const HEADER_NAME_PATTERN = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
@@ -42,18 +42,18 @@ export function listIncomingPaths(directory: string, { header, firstNumber }: In
 /** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
 export function findIncomingFiles(fs: FileSystem, directory: string, state: TreeState): readonly IncomingFiles[] {
   const usedNumbers = new Set<number>();
-  for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.number);
-  if (state.checkpoint !== undefined) usedNumbers.add(state.checkpoint.number);
+  for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.fileNumber);
+  if (state.checkpoint !== undefined) usedNumbers.add(state.checkpoint.fileNumber);
   const resumable: IncomingFiles[] = [];
   for (const name of fs.list(directory)) {
     const incoming = readIncomingHeader(fs, directory, name);
     if (incoming === undefined || incoming.identity.index <= (state.checkpoint?.index ?? -1)) continue;
     let areNumbersFree = true;
-    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) {
+    for (let number = incoming.firstNumber; number < incoming.nextFileNumber; number++) {
       if (usedNumbers.has(number)) areNumbersFree = false;
     }
     if (!areNumbersFree) continue;
-    for (let number = incoming.firstNumber; number < incoming.nextNumber; number++) usedNumbers.add(number);
+    for (let number = incoming.firstNumber; number < incoming.nextFileNumber; number++) usedNumbers.add(number);
     resumable.push(incoming);
   }
   return resumable;
@@ -75,6 +75,6 @@ function readIncomingHeader(fs: FileSystem, directory: string, headerName: strin
   const decoded = decodeHeader(bytes, identity);
   if (decoded.kind !== 'header') return undefined;
   const { header } = decoded;
-  const nextNumber = firstNumber + 1 + header.tables.length;
-  return { headerName, identity, header, headerBytes: bytes.length, firstNumber, nextNumber };
+  const nextFileNumber = firstNumber + 1 + header.tables.length;
+  return { headerName, identity, header, headerBytes: bytes.length, firstNumber, nextFileNumber };
 }

@@ -220,7 +220,7 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
       header,
       headerBytes: bytes.length,
       firstNumber,
-      nextNumber: firstNumber + fileCount,
+      nextFileNumber: firstNumber + fileCount,
     };
   }
 
@@ -251,10 +251,10 @@ export function discardIncomingFiles(tree: Tree, files: IncomingFiles): void {
 
 function getStateFile({ identity, header, firstNumber }: IncomingFiles): StateFile {
   const { index, term } = identity;
-  return { index, term, number: firstNumber, ...header.state };
+  return { index, term, fileNumber: firstNumber, ...header.stateFile };
 }
 
 /** Lists the tables with the file numbers that they have in this tree. */
 function listTableMetas({ header, firstNumber }: IncomingFiles): readonly TableMeta[] {
-  return header.tables.map(({ meta }, i) => ({ ...meta, number: firstNumber + 1 + i }));
+  return header.tables.map(({ meta }, i) => ({ ...meta, fileNumber: firstNumber + 1 + i }));
 }

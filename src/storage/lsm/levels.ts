@@ -12,9 +12,9 @@ export interface LevelTable {
   readonly meta: TableMeta;
   /**
    * The compacted revision at the time when this table was written, or 0 if it is unknown. The table no longer has the history
-   * before that revision, including tombstones. The field name is a JSON key in the manifest.
+   * before that revision, including tombstones.
    */
-  readonly horizon: number;
+  readonly compactedRevision: number;
 }
 
 /** Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key order. */
@@ -33,18 +33,18 @@ export function applyLevelsEdit(levels: Levels, edit: LevelsEdit): Levels | stri
   const removedNumbers = new Set(edit.removed);
   if (removedNumbers.size < edit.removed.length) return 'it removes a table twice';
   const presentNumbers = new Set<number>();
-  for (const table of iterateTables(levels)) presentNumbers.add(table.meta.number);
+  for (const table of iterateTables(levels)) presentNumbers.add(table.meta.fileNumber);
   for (const number of removedNumbers) {
     if (!presentNumbers.delete(number)) return `it removes table ${number}, which is not there`;
   }
   for (const { level, meta } of edit.added) {
-    if (level >= LEVELS_MAX) return `it puts table ${meta.number} into level ${level}`;
-    if (presentNumbers.has(meta.number)) return `it adds table ${meta.number} twice`;
-    presentNumbers.add(meta.number);
+    if (level >= LEVELS_MAX) return `it puts table ${meta.fileNumber} into level ${level}`;
+    if (presentNumbers.has(meta.fileNumber)) return `it adds table ${meta.fileNumber} twice`;
+    presentNumbers.add(meta.fileNumber);
   }
   const newLevels: (readonly LevelTable[])[] = [];
   for (const [level, tables] of levels.entries()) {
-    const keptTables = tables.filter((table) => !removedNumbers.has(table.meta.number));
+    const keptTables = tables.filter((table) => !removedNumbers.has(table.meta.fileNumber));
     const addedTables = edit.added.filter((table) => table.level === level);
     const newTables =
       addedTables.length === 0 && keptTables.length === tables.length ? tables : [...keptTables, ...addedTables];
@@ -64,15 +64,15 @@ export function* iterateTables(levels: Levels): IterableIterator<LevelTable> {
 /** Finds the only table of a sorted level (any level but 0) that may contain `key`. */
 export function findTable(tables: readonly LevelTable[], key: string): LevelTable | undefined {
   const table = tables[findLowerBound(tables, key)];
-  return table !== undefined && table.meta.first <= key ? table : undefined;
+  return table !== undefined && table.meta.firstKey <= key ? table : undefined;
 }
 
 /** Returns the tables that overlap `first <= key <= last`, in their original order. It works for any level. */
 export function findOverlapping(
   tables: readonly LevelTable[],
-  keyRange: { readonly first: string; readonly last: string },
+  keyRange: { readonly firstKey: string; readonly lastKey: string },
 ): readonly LevelTable[] {
-  return tables.filter(({ meta }) => meta.first <= keyRange.last && meta.last >= keyRange.first);
+  return tables.filter(({ meta }) => meta.firstKey <= keyRange.lastKey && meta.lastKey >= keyRange.firstKey);
 }
 
 /** Returns the tables of a level that may contain keys of a range. */
@@ -81,11 +81,12 @@ export function findTablesInRange(
   tables: readonly LevelTable[],
   { start, end }: KeyRange,
 ): readonly LevelTable[] {
-  if (level === 0) return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
+  if (level === 0)
+    return tables.filter(({ meta }) => meta.lastKey >= start && (end === undefined || meta.firstKey < end));
   const startIndex = findLowerBound(tables, start);
   let endIndex = end === undefined ? tables.length : findLowerBound(tables, end);
   // The table that contains `end` may also contain keys before it.
-  if (end !== undefined && endIndex < tables.length && at(tables, endIndex).meta.first < end) endIndex += 1;
+  if (end !== undefined && endIndex < tables.length && at(tables, endIndex).meta.firstKey < end) endIndex += 1;
   return tables.slice(startIndex, endIndex);
 }
 
@@ -95,7 +96,7 @@ function findLowerBound(tables: readonly LevelTable[], key: string): number {
   let high = tables.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (at(tables, middle).meta.last < key) low = middle + 1;
+    if (at(tables, middle).meta.lastKey < key) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -103,15 +104,15 @@ function findLowerBound(tables: readonly LevelTable[], key: string): number {
 
 /** Returns the first and the last key of `tables`, which must not be empty. */
 export function computeKeyRange(tables: readonly LevelTable[]): {
-  readonly first: string;
-  readonly last: string;
+  readonly firstKey: string;
+  readonly lastKey: string;
 } {
-  let { first, last } = at(tables, 0).meta;
+  let { firstKey, lastKey } = at(tables, 0).meta;
   for (const { meta } of tables) {
-    if (meta.first < first) first = meta.first;
-    if (meta.last > last) last = meta.last;
+    if (meta.firstKey < firstKey) firstKey = meta.firstKey;
+    if (meta.lastKey > lastKey) lastKey = meta.lastKey;
   }
-  return { first, last };
+  return { firstKey, lastKey };
 }
 
 /** Whether a deeper level than `level` has a table that overlaps the keys of `tables`. */
@@ -141,7 +142,7 @@ function compareByAge(a: LevelTable, b: LevelTable): number {
 }
 
 function compareByKey(a: LevelTable, b: LevelTable): number {
-  return a.meta.first < b.meta.first ? -1 : a.meta.first > b.meta.first ? 1 : 0;
+  return a.meta.firstKey < b.meta.firstKey ? -1 : a.meta.firstKey > b.meta.firstKey ? 1 : 0;
 }
 
 /**
@@ -152,8 +153,8 @@ function compareByKey(a: LevelTable, b: LevelTable): number {
 function describeOverlap(level: number, tables: readonly LevelTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
     const [a, b] = [at(tables, i - 1).meta, at(tables, i).meta];
-    const isOverlap = level === 0 ? b.revisionMax > a.revisionMin : b.first <= a.last;
-    if (isOverlap) return `tables ${a.number} and ${b.number} overlap in level ${level}`;
+    const isOverlap = level === 0 ? b.revisionMax > a.revisionMin : b.firstKey <= a.lastKey;
+    if (isOverlap) return `tables ${a.fileNumber} and ${b.fileNumber} overlap in level ${level}`;
   }
   return undefined;
 }

@@ -51,7 +51,7 @@ export class LsmEngine implements VersionEngine {
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactionScheduler = new CompactionScheduler(tree, compactor);
-    this.#compactedRevision = tree.state.horizon;
+    this.#compactedRevision = tree.state.compactedRevision;
     this.#lastRevision = findHighestRevision(tree.state);
   }
 
@@ -108,12 +108,13 @@ export class LsmEngine implements VersionEngine {
 
   put(version: Version): void {
     assert(!this.#isClosed, 'The engine is closed');
-    const { revision, sub } = version;
-    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSubRevision);
+    const { revision, subRevision } = version;
+    const isInOrder =
+      revision > this.#lastRevision || (revision === this.#lastRevision && subRevision > this.#lastSubRevision);
     assert(isInOrder, 'Versions must be put in revision order');
     this.#memtable.put(version);
     this.#lastRevision = revision;
-    this.#lastSubRevision = sub;
+    this.#lastSubRevision = subRevision;
     if (this.#runningFlush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
     // A committed entry cannot be rejected, but memory must stay bounded. So if the memtable is too large, this put blocks until
@@ -136,7 +137,10 @@ export class LsmEngine implements VersionEngine {
 
   collectHistory(compactedRevision: number): Generator<undefined, History> {
     const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
-    return sortHistoryExternally(this.#tree, run, { horizon: compactedRevision, upToRevision: this.#lastRevision });
+    return sortHistoryExternally(this.#tree, run, {
+      compactedRevision: compactedRevision,
+      upToRevision: this.#lastRevision,
+    });
   }
 
   /**
@@ -169,7 +173,7 @@ export class LsmEngine implements VersionEngine {
     try {
       // After a failure the frozen memtables stay readable, and become part of the next flush.
       const memtables = this.#frozenMemtables;
-      yield* flushMemtables({ tree: this.#tree, memtables, horizon: this.#compactedRevision, checkpoint });
+      yield* flushMemtables({ tree: this.#tree, memtables, compactedRevision: this.#compactedRevision, checkpoint });
     } finally {
       this.#runningFlush = undefined;
     }
@@ -195,7 +199,7 @@ export class LsmEngine implements VersionEngine {
     this.#endIterators();
     this.#memtable = new MemoryEngine();
     this.#frozenMemtables = [];
-    this.#compactedRevision = this.#tree.state.horizon;
+    this.#compactedRevision = this.#tree.state.compactedRevision;
     this.#lastRevision = findHighestRevision(this.#tree.state);
     this.#lastSubRevision = -1;
   }
@@ -211,7 +215,7 @@ export class LsmEngine implements VersionEngine {
 
   #getFromTable(table: LevelTable, key: string, revision: number): Version | undefined {
     const { meta } = table;
-    if (meta.revisionMin > revision || key < meta.first || key > meta.last) return undefined;
+    if (meta.revisionMin > revision || key < meta.firstKey || key > meta.lastKey) return undefined;
     return this.#tree.getTable(meta).get(key, revision);
   }
 

@@ -111,7 +111,7 @@ export class LsmStore implements CheckpointStore {
     // fails, the next successful edit deletes the files that `replace()` tried to add. A flush or a compaction would thus delete
     // the received files before the installation is retried.
     this.engine.suspend();
-    this.#tree.replace({ levels, checkpoint: stateFile, horizon: 0 });
+    this.#tree.replace({ levels, checkpoint: stateFile, compactedRevision: 0 });
     this.engine.resumeAfterInstall();
     this.newestCheckpoint = checkpoint;
     removeQuietly(this.#tree.fs, headerPath);

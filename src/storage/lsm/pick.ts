@@ -29,7 +29,7 @@ export interface PickInput {
   readonly levels: Levels;
   readonly options: LsmOptions;
   /** The compacted revision. History before this revision may be dropped. */
-  readonly horizon: number;
+  readonly compactedRevision: number;
   /** Element k is the last key compacted from level k. It lets compactions go through a level round-robin. */
   readonly cursors: readonly (string | undefined)[];
 }
@@ -101,7 +101,7 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
   const tables = at(levels, level);
   const nextLevelTables = at(levels, level + 1);
   const cursor = cursors[level];
-  const indexAfterCursor = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.first > cursor);
+  const indexAfterCursor = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.firstKey > cursor);
   const start = Math.max(0, indexAfterCursor);
   let excessBytes = sumTableBytes(tables) - computeLevelLimit(level, options);
   let end = start;
@@ -124,12 +124,12 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in its own level,
  * without the old history.
  */
-function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan | undefined {
+function pickHistoryCompaction({ levels, compactedRevision }: PickInput): CompactionPlan | undefined {
   let bestTable: LevelTable | undefined;
   let highestRatio = 0;
   for (const tables of levels) {
     for (const table of tables) {
-      const ratio = estimateDroppableVersions(table, horizon) / table.meta.versions;
+      const ratio = estimateDroppableVersions(table, compactedRevision) / table.meta.versionCount;
       if (ratio <= highestRatio) continue;
       bestTable = table;
       highestRatio = ratio;
@@ -152,15 +152,18 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
 
 /**
  * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The versions that may be dropped
- * lie between `compactedRevisionAtWrite`, the compacted revision when the table was written, and `horizon`, the compacted revision now.
+ * lie between `compactedRevisionAtWrite`, the compacted revision when the table was written, and the current `compactedRevision`.
  * Revisions are assumed to be spread evenly.
  */
-function estimateDroppableVersions({ meta, horizon: compactedRevisionAtWrite }: LevelTable, horizon: number): number {
+function estimateDroppableVersions(
+  { meta, compactedRevision: compactedRevisionAtWrite }: LevelTable,
+  compactedRevision: number,
+): number {
   const fromRevision = Math.max(compactedRevisionAtWrite, meta.revisionMin - 1);
-  const toRevision = Math.min(horizon, meta.revisionMax);
-  if (meta.obsolete === 0 || toRevision <= fromRevision) return 0;
-  if (toRevision === meta.revisionMax) return meta.obsolete;
+  const toRevision = Math.min(compactedRevision, meta.revisionMax);
+  if (meta.obsoleteCount === 0 || toRevision <= fromRevision) return 0;
+  if (toRevision === meta.revisionMax) return meta.obsoleteCount;
   const fraction = (toRevision - fromRevision) / (meta.revisionMax - meta.revisionMin + 1);
-  const estimate = meta.obsolete * fraction;
-  return estimate >= meta.versions * OBSOLETE_RATIO_MIN ? estimate : 0;
+  const estimate = meta.obsoleteCount * fraction;
+  return estimate >= meta.versionCount * OBSOLETE_RATIO_MIN ? estimate : 0;
 }

@@ -38,12 +38,12 @@ export function* writeStateFile(
     file.close();
   }
   const { index, term } = meta;
-  return { index, term, number, bytes, crc32: checksum };
+  return { index, term, fileNumber: number, bytes, crc32: checksum };
 }
 
 /** Reads and verifies a state file. Throws {@link CorruptionError} unless it is the one that `expected` describes. */
 export function readStateFile(fs: FileSystem, directory: string, expected: StateFile): Checkpoint {
-  const path = getStatePath(directory, expected.number);
+  const path = getStatePath(directory, expected.fileNumber);
   const { index, term } = expected;
   return withFile(fs, path, 'read', (file) => {
     const snapshot = new SnapshotFile(file, {

@@ -53,7 +53,7 @@ export class TableCache {
       },
       freeDescriptor: () => this.#freeDescriptor(table),
     });
-    this.#tables.set(meta.number, table);
+    this.#tables.set(meta.fileNumber, table);
   }
 
   has(number: number): boolean {

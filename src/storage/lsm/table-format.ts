@@ -6,29 +6,24 @@ import { type Codec, type Schema, createCodec, custom, latin1, natural, struct }
 import type { ExhaustedResource } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 
-/**
- * The metadata of a table, which is enough to select tables for a read or a compaction without opening them. Its field names are
- * JSON keys in the manifest.
- */
+/** The metadata of a table, which is enough to select tables for a read or a compaction without opening them. */
 export interface TableMeta {
   /** The number in the file name, as in `000123.sst`. A tree never reuses a number. */
-  readonly number: number;
+  readonly fileNumber: number;
   readonly bytes: number;
   /** The CRC-32 of the whole file, which a receiving peer verifies. */
   readonly crc32: number;
-  /** The first and the last key. */
-  readonly first: string;
-  readonly last: string;
+  readonly firstKey: string;
+  readonly lastKey: string;
   readonly revisionMin: number;
   readonly revisionMax: number;
-  /** The number of versions in the table. */
-  readonly versions: number;
+  readonly versionCount: number;
   /** The number of versions that a compaction may eventually drop: tombstones, and versions with a newer one in this table. */
-  readonly obsolete: number;
+  readonly obsoleteCount: number;
 }
 
 /** The metadata that is stored in the table's own properties block. */
-export type TableProperties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
+export type TableProperties = Omit<TableMeta, 'fileNumber' | 'bytes' | 'crc32'> & { readonly blockCount: number };
 
 const KEY_SCHEMA: Schema<string> = custom(latin1, {
   bytesMin: 1,
@@ -41,13 +36,13 @@ const KEY_SCHEMA: Schema<string> = custom(latin1, {
 export const PROPERTIES_CODEC: Codec<TableProperties> = createCodec(
   'properties',
   struct({
-    blocks: natural(),
-    versions: natural(),
-    obsolete: natural(),
+    blockCount: natural(),
+    versionCount: natural(),
+    obsoleteCount: natural(),
     revisionMin: natural(),
     revisionMax: natural(),
-    first: KEY_SCHEMA,
-    last: KEY_SCHEMA,
+    firstKey: KEY_SCHEMA,
+    lastKey: KEY_SCHEMA,
   }),
 );
 
@@ -77,14 +72,14 @@ export class PropertiesCollector {
     return true;
   }
 
-  getProperties(): Omit<TableProperties, 'blocks'> {
+  getProperties(): Omit<TableProperties, 'blockCount'> {
     return {
-      first: this.#firstVersion?.key ?? '',
-      last: this.#lastVersion?.key ?? '',
+      firstKey: this.#firstVersion?.key ?? '',
+      lastKey: this.#lastVersion?.key ?? '',
       revisionMin: this.#revisionMin,
       revisionMax: this.#revisionMax,
-      versions: this.#versionCount,
-      obsolete: this.#obsoleteCount,
+      versionCount: this.#versionCount,
+      obsoleteCount: this.#obsoleteCount,
     };
   }
 }
@@ -139,8 +134,8 @@ export interface CompactionJob {
   readonly firstNumber: number;
   readonly lastNumber: number;
   /** The compacted revision. History before this revision may be dropped (see `VersionEngine.compact`). */
-  readonly horizon: number;
-  /** Whether no deeper level has any of these keys, so that tombstones at or below `horizon` may be dropped. */
+  readonly compactedRevision: number;
+  /** Whether no deeper level has any of these keys, so that tombstones at or below `compactedRevision` may be dropped. */
   readonly isDeepest: boolean;
   /** When free space drops below this limit, the job fails as if the disk were full, to leave space for other writes. */
   readonly freeBytesMin: number;

@@ -17,11 +17,11 @@ export class TableIndex {
   readonly #abbreviatedKeys: Float64Array;
 
   /** `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be read. */
-  constructor(block: Block, range: { readonly first: string; readonly last: string }) {
+  constructor(block: Block, range: { readonly firstKey: string; readonly lastKey: string }) {
     this.#block = block;
-    this.#firstKey = range.first;
-    this.#lastKey = range.last;
-    this.prefixLength = measureCommonPrefix(range.first, range.last);
+    this.#firstKey = range.firstKey;
+    this.#lastKey = range.lastKey;
+    this.prefixLength = measureCommonPrefix(range.firstKey, range.lastKey);
     this.handles = block.decodeHandles();
     this.#abbreviatedKeys = new Float64Array(this.handles.length);
     for (let i = 0; i < this.handles.length; i++)

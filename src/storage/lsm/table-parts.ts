@@ -71,7 +71,15 @@ export function checkProperties(
   path: string,
   offset: number,
 ): void {
-  for (const name of ['blocks', 'versions', 'obsolete', 'revisionMin', 'revisionMax', 'first', 'last'] as const) {
+  for (const name of [
+    'blockCount',
+    'versionCount',
+    'obsoleteCount',
+    'revisionMin',
+    'revisionMax',
+    'firstKey',
+    'lastKey',
+  ] as const) {
     if (actual[name] === expected[name]) continue;
     const reason = `${name} is ${JSON.stringify(actual[name])}, expected ${JSON.stringify(expected[name])}`;
     throw createCorruptionError(path, offset, reason);

@@ -15,8 +15,9 @@
  * block and every entry of an index block. Each byte of a key is one latin-1 character. Entries are sorted by key, then
  * by descending revision.
  *
- *   data tail   revision varint, flags (1), [created varint, count of puts varint], [sub varint], [lease, 8], value
- *               flag 1: tombstone; flag 2: first put of the key (created = revision, count = 1); both omit created and count
+ *   data tail   revision varint, flags (1), [create revision varint, count of puts varint], [sub-revision varint],
+ *               [lease, 8], value
+ *               flag 1: tombstone; flag 2: first put of the key (create revision = revision, count = 1); both omit these two
  *               flag 4: the sub-revision is stored; flag 8: the lease is stored; a field that is not stored is 0
  *   index tail  revision varint, offset varint, length varint of a data block; key and revision are those of that block's last entry
  *   filter      see bloom.ts
@@ -68,7 +69,7 @@ const BYTES_PER_STEP = 256 * 1024;
 export function* writeTables(
   fs: FileSystem,
   run: Run,
-  settings: Omit<TableWriterOptions, 'fs' | 'number'> & {
+  settings: Omit<TableWriterOptions, 'fs' | 'fileNumber'> & {
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
@@ -97,7 +98,7 @@ export function* writeTables(
           throw new StorageError(
             `Cannot write to "${directory}": the output needs more file numbers than were reserved`,
           );
-        writer = new TableFileWriter({ ...options, fs, number });
+        writer = new TableFileWriter({ ...options, fs, fileNumber: number });
         stepStartBytes = 0;
       }
       writer.add(version);
@@ -118,7 +119,7 @@ export function* writeTables(
   } finally {
     if (!isDone) {
       writer?.abort();
-      for (const { number } of metas) removeQuietly(fs, getTablePath(directory, number));
+      for (const { fileNumber } of metas) removeQuietly(fs, getTablePath(directory, fileNumber));
     }
   }
 }
@@ -127,7 +128,7 @@ export interface TableWriterOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   /** The number in the name of the file, which must not exist yet. */
-  readonly number: number;
+  readonly fileNumber: number;
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
   /** A temporary file is not needed after a restart, so it is not synced. */
@@ -150,7 +151,7 @@ export class TableFileWriter {
   constructor(options: TableWriterOptions) {
     assert(options.blockBytes >= 64, 'blockBytes must be at least 64');
     this.#options = options;
-    this.#path = getTablePath(options.directory, options.number);
+    this.#path = getTablePath(options.directory, options.fileNumber);
     this.#dataBlock = new BlockBuilder(options.blockBytes + 4096);
     this.#bloom = new BloomBuilder(options.bloomBitsPerKey);
     this.#output = new BufferedOutput(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
@@ -169,11 +170,11 @@ export class TableFileWriter {
     const { lastVersion } = this.#collector;
     const isTombstone = version.version === 0;
     assert(
-      revision >= 1 && version.created <= revision,
+      revision >= 1 && version.createRevision <= revision,
       'The revision of a version must be positive, and not below its create revision',
     );
     assert(
-      !isTombstone || (version.value.length === 0 && version.created === 0),
+      !isTombstone || (version.value.length === 0 && version.createRevision === 0),
       'A tombstone must have no value and no create revision',
     );
     assert(this.#collector.add(version), 'Versions must be added in sorted order');
@@ -203,12 +204,12 @@ export class TableFileWriter {
     output.append(this.#indexBlock.finish(BLOCK_KINDS.index, indexOffset));
     const propertiesOffset = output.length;
     const properties = this.#collector.getProperties();
-    const content = PROPERTIES_CODEC.encode({ blocks: this.#blockCount, ...properties });
+    const content = PROPERTIES_CODEC.encode({ blockCount: this.#blockCount, ...properties });
     output.append(appendTrailer(content, BLOCK_KINDS.properties, propertiesOffset));
     output.append(encodeFooter(filterOffset, indexOffset, propertiesOffset, output.length));
     const crc = output.finish();
     this.#isOpen = false;
-    return { number: this.#options.number, bytes: output.length, crc32: crc, ...properties };
+    return { fileNumber: this.#options.fileNumber, bytes: output.length, crc32: crc, ...properties };
   }
 
   abort(): void {

@@ -68,7 +68,7 @@ export class Table {
 
   constructor(options: TableOptions) {
     this.meta = options.meta;
-    this.#path = getTablePath(options.directory, options.meta.number);
+    this.#path = getTablePath(options.directory, options.meta.fileNumber);
     this.#fs = options.fs;
     this.#onOpen = options.onOpen;
     this.#freeDescriptor = options.freeDescriptor ?? ((): boolean => false);
@@ -79,7 +79,7 @@ export class Table {
   /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter rules out most absent keys. */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
-    if (revision < meta.revisionMin || key < meta.first || key > meta.last) return undefined;
+    if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey) return undefined;
     const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
     const blockNumber = index.find(key, revision);
@@ -181,8 +181,8 @@ export class Table {
       const reason = `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(this.meta.crc32)}`;
       throw createDamageError(this.#path, 0, reason);
     }
-    const blocks = handles.length;
-    checkProperties({ blocks, ...this.meta }, { blocks, ...collector.getProperties() }, this.#path, 0);
+    const blockCount = handles.length;
+    checkProperties({ blockCount, ...this.meta }, { blockCount, ...collector.getProperties() }, this.#path, 0);
   }
 
   /** Yields all data blocks. Each block is valid only until the next one is read. */
@@ -268,7 +268,7 @@ export class Table {
     const block = new Block(extractBlock(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterOffset, path, indexOffset);
-    checkProperties({ blocks: index.handles.length, ...this.meta }, properties, path, propertiesOffset);
+    checkProperties({ blockCount: index.handles.length, ...this.meta }, properties, path, propertiesOffset);
     return { file, index, filter };
   }
 

@@ -10,13 +10,13 @@ import {
   expectNatural,
   expectObject,
   allowMissing,
-  parseJson,
   expectFields,
   expectText,
   mapValidator,
 } from '../../lib/validate.ts';
 import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
+import { formatTreeJson, parseTreeJson } from './tree-json.ts';
 
 /** The format version of the manifest and the tables. This program writes this version, and cannot read a newer one. */
 export const LSM_FORMAT = 1;
@@ -26,7 +26,7 @@ export interface StateFile {
   readonly index: number;
   readonly term: number;
   /** The number in the file name, as in `000123.state`. State files and tables share one sequence of numbers. */
-  readonly number: number;
+  readonly fileNumber: number;
   readonly bytes: number;
   readonly crc32: number;
 }
@@ -39,11 +39,11 @@ export interface TreeState {
   /**
    * The compacted revision at the time of the checkpoint. History before this revision may be dropped. The value advances only
    * with the next checkpoint, because a restart replays the entries after the checkpoint, and those entries may read the older
-   * history. The field name is a JSON key in the manifest.
+   * history.
    */
-  readonly horizon: number;
+  readonly compactedRevision: number;
   /** The lowest number for new files. No file in a manifest has ever had this number or a higher one. */
-  readonly nextNumber: number;
+  readonly nextFileNumber: number;
 }
 
 /** A change of the state. Undefined fields stay as they are. */
@@ -51,8 +51,8 @@ export interface TreeEdit {
   readonly added: readonly LevelTable[];
   readonly removed: readonly number[];
   readonly checkpoint?: StateFile;
-  readonly horizon?: number;
-  readonly nextNumber: number;
+  readonly compactedRevision?: number;
+  readonly nextFileNumber: number;
 }
 
 const UINT32_VALIDATOR = expectNatural(0, 0xffff_ffff);
@@ -60,26 +60,26 @@ const UINT32_VALIDATOR = expectNatural(0, 0xffff_ffff);
 const KEY_VALIDATOR = expectText(/^[\0-\xff]*$/);
 const TABLE_META_VALIDATOR: Validator<TableMeta> = mapValidator(
   expectFields({
-    number: expectNatural(1),
+    fileNumber: expectNatural(1),
     bytes: expectNatural(1),
     crc32: UINT32_VALIDATOR,
-    first: KEY_VALIDATOR,
-    last: KEY_VALIDATOR,
+    firstKey: KEY_VALIDATOR,
+    lastKey: KEY_VALIDATOR,
     revisionMin: expectNatural(),
     revisionMax: expectNatural(),
-    versions: expectNatural(1),
-    obsolete: expectNatural(),
+    versionCount: expectNatural(1),
+    obsoleteCount: expectNatural(),
   }),
   (meta) => {
-    const { first, last, revisionMin, revisionMax, versions, obsolete } = meta;
-    return first <= last && revisionMin <= revisionMax && obsolete <= versions ? meta : undefined;
+    const { firstKey, lastKey, revisionMin, revisionMax, versionCount, obsoleteCount } = meta;
+    return firstKey <= lastKey && revisionMin <= revisionMax && obsoleteCount <= versionCount ? meta : undefined;
   },
 );
 export const TABLES_VALIDATOR: Validator<readonly LevelTable[]> = expectList(
   expectFields({
     level: expectNatural(0, LEVELS_MAX - 1),
     meta: TABLE_META_VALIDATOR,
-    horizon: expectNatural(),
+    compactedRevision: expectNatural(),
   }),
 );
 const EDIT_VALIDATOR: Validator<TreeEdit> = expectFields({
@@ -89,46 +89,47 @@ const EDIT_VALIDATOR: Validator<TreeEdit> = expectFields({
     expectFields({
       index: expectNatural(),
       term: expectNatural(),
-      number: expectNatural(),
+      fileNumber: expectNatural(),
       bytes: expectNatural(),
       crc32: UINT32_VALIDATOR,
     }),
   ),
-  horizon: allowMissing(expectNatural()),
-  nextNumber: expectNatural(),
+  compactedRevision: allowMissing(expectNatural()),
+  nextFileNumber: expectNatural(),
 });
 
 export const EMPTY_STATE: TreeState = {
   levels: EMPTY_LEVELS,
   checkpoint: undefined,
-  horizon: 0,
-  nextNumber: 1,
+  compactedRevision: 0,
+  nextFileNumber: 1,
 };
 
 /** Returns the state after `edit`, or the reason why the edit is invalid. */
 export function applyTreeEdit(state: TreeState, edit: TreeEdit): TreeState | string {
   const levels = applyLevelsEdit(state.levels, edit);
   if (typeof levels === 'string') return levels;
-  const { checkpoint = state.checkpoint, horizon = state.horizon, nextNumber } = edit;
-  if (horizon < state.horizon) return `it moves the compacted revision back to ${horizon}`;
-  if (nextNumber < state.nextNumber) return `it moves the next file number back to ${nextNumber}`;
-  const numbers = edit.added.map(({ meta }) => meta.number);
-  if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.number);
-  const unreservedNumber = numbers.find((number) => number >= nextNumber);
+  const { checkpoint = state.checkpoint, compactedRevision = state.compactedRevision, nextFileNumber } = edit;
+  if (compactedRevision < state.compactedRevision)
+    return `it moves the compacted revision back to ${compactedRevision}`;
+  if (nextFileNumber < state.nextFileNumber) return `it moves the next file number back to ${nextFileNumber}`;
+  const numbers = edit.added.map(({ meta }) => meta.fileNumber);
+  if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.fileNumber);
+  const unreservedNumber = numbers.find((number) => number >= nextFileNumber);
   if (unreservedNumber !== undefined)
-    return `it names file ${unreservedNumber}, but the next free file number is ${nextNumber}`;
-  return { levels, checkpoint, horizon, nextNumber };
+    return `it names file ${unreservedNumber}, but the next free file number is ${nextFileNumber}`;
+  return { levels, checkpoint, compactedRevision, nextFileNumber };
 }
 
 /** Returns the edit that turns the empty state into `state`. */
 export function createFullEdit(state: TreeState): TreeEdit {
-  const { levels, checkpoint, horizon, nextNumber } = state;
+  const { levels, checkpoint, compactedRevision, nextFileNumber } = state;
   const added = [...iterateTables(levels)];
-  return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), horizon, nextNumber };
+  return { added, removed: [], ...(checkpoint !== undefined && { checkpoint }), compactedRevision, nextFileNumber };
 }
 
 export function formatEdit(edit: TreeEdit): string {
-  return JSON.stringify({ format: LSM_FORMAT, ...edit });
+  return formatTreeJson({ format: LSM_FORMAT, ...edit });
 }
 
 /** Parses the output of {@link formatEdit}. */
@@ -138,7 +139,7 @@ export function parseEdit(
   | { readonly kind: 'edit'; readonly edit: TreeEdit }
   | { readonly kind: 'newerFormat'; readonly format: number }
   | { readonly kind: 'invalid' } {
-  const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
+  const { format, ...fields } = tryValidate(expectObject, parseTreeJson(json)) ?? {};
   if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newerFormat', format };
   const edit = format === LSM_FORMAT ? tryValidate(EDIT_VALIDATOR, fields) : undefined;
   return edit === undefined ? { kind: 'invalid' } : { kind: 'edit', edit };

@@ -88,8 +88,8 @@ export class Tree {
   }
 
   /** Returns a table of the current state, or of an earlier state that was pinned with {@link pinFiles}. */
-  getTable({ number }: TableMeta): Table {
-    return this.#tableCache.get(number);
+  getTable({ fileNumber }: TableMeta): Table {
+    return this.#tableCache.get(fileNumber);
   }
 
   /**
@@ -128,20 +128,20 @@ export class Tree {
    * @throws StorageError when it is unknown whether the edit is durable; the files of the old and the new state are kept until the next edit
    *   succeeds
    */
-  commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
+  commit(edit: Omit<TreeEdit, 'nextFileNumber'>): void {
     this.removeOrphans();
     const previousState = this.state;
-    this.#writeEdit(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextFileNumber }));
+    this.#writeEdit(edit, () => this.#manifest.append({ ...edit, nextFileNumber: this.#nextFileNumber }));
     this.#reconcileFiles(previousState);
   }
 
   /** Works like {@link commit}, but replaces the whole state. */
-  replace(state: Omit<TreeState, 'nextNumber'>): void {
+  replace(state: Omit<TreeState, 'nextFileNumber'>): void {
     this.removeOrphans();
     const previousState = this.state;
     const { checkpoint } = state;
     const edit = { added: [...iterateTables(state.levels)], ...(checkpoint !== undefined && { checkpoint }) };
-    this.#writeEdit(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextFileNumber }));
+    this.#writeEdit(edit, () => this.#manifest.replace({ ...state, nextFileNumber: this.#nextFileNumber }));
     this.#reconcileFiles(previousState);
   }
 
@@ -166,9 +166,9 @@ export class Tree {
     try {
       write();
     } catch (error) {
-      for (const { meta } of edit.added) this.#failedEditPaths.push(getTablePath(this.directory, meta.number));
+      for (const { meta } of edit.added) this.#failedEditPaths.push(getTablePath(this.directory, meta.fileNumber));
       if (edit.checkpoint !== undefined)
-        this.#failedEditPaths.push(getStatePath(this.directory, edit.checkpoint.number));
+        this.#failedEditPaths.push(getStatePath(this.directory, edit.checkpoint.fileNumber));
       throw error;
     }
   }
@@ -180,12 +180,12 @@ export class Tree {
     for (const path of this.#failedEditPaths) if (!livePaths.has(path)) removeQuietly(this.fs, path);
     this.#failedEditPaths = [];
     const unusedFiles: UnusedFile[] = [];
-    for (const { number } of iterateTableMetas(previousState)) {
-      if (livePaths.has(getTablePath(this.directory, number))) continue;
-      unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(number), remove: () => this.#removeTable(number) });
+    for (const { fileNumber } of iterateTableMetas(previousState)) {
+      if (livePaths.has(getTablePath(this.directory, fileNumber))) continue;
+      unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(fileNumber), remove: () => this.#removeTable(fileNumber) });
     }
-    const oldStateNumber = previousState.checkpoint?.number;
-    if (oldStateNumber !== undefined && oldStateNumber !== newState.checkpoint?.number) {
+    const oldStateNumber = previousState.checkpoint?.fileNumber;
+    if (oldStateNumber !== undefined && oldStateNumber !== newState.checkpoint?.fileNumber) {
       const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, oldStateNumber));
       unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(oldStateNumber), remove });
     }
@@ -197,13 +197,13 @@ export class Tree {
   #registerFiles(state: TreeState): void {
     const { epoch } = this.#retention;
     for (const meta of iterateTableMetas(state)) {
-      if (this.#tableCache.has(meta.number)) continue;
+      if (this.#tableCache.has(meta.fileNumber)) continue;
       this.#tableCache.add(meta);
-      this.#addedEpochs.set(meta.number, epoch);
+      this.#addedEpochs.set(meta.fileNumber, epoch);
     }
     const { checkpoint } = state;
-    if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.number))
-      this.#addedEpochs.set(checkpoint.number, epoch);
+    if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.fileNumber))
+      this.#addedEpochs.set(checkpoint.fileNumber, epoch);
   }
 
   /** Returns and forgets the epoch in which a file became part of the tree. */
@@ -239,7 +239,7 @@ export class Tree {
     if (foreignName !== undefined)
       throw new StorageError(`Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`);
     this.#orphans = [...presentPaths].filter((path) => !referencedPaths.has(path));
-    return Math.max(state.nextNumber, ...incoming.map(({ nextNumber }) => nextNumber));
+    return Math.max(state.nextFileNumber, ...incoming.map(({ nextFileNumber }) => nextFileNumber));
   }
 }
 
@@ -249,8 +249,8 @@ function* iterateTableMetas(state: TreeState): IterableIterator<TableMeta> {
 
 function listLivePaths(directory: string, state: TreeState): ReadonlySet<string> {
   const paths = new Set<string>();
-  for (const { number } of iterateTableMetas(state)) paths.add(getTablePath(directory, number));
-  if (state.checkpoint !== undefined) paths.add(getStatePath(directory, state.checkpoint.number));
+  for (const { fileNumber } of iterateTableMetas(state)) paths.add(getTablePath(directory, fileNumber));
+  if (state.checkpoint !== undefined) paths.add(getStatePath(directory, state.checkpoint.fileNumber));
   return paths;
 }
 

@@ -149,7 +149,7 @@ export class Wal {
    * an older copy. Comparing sizes would not be enough, because files are preallocated. A {@link StorageError} from this getter
    * does not mark the log as failed.
    */
-  get isInPlace(): boolean {
+  get isSegmentFileCurrent(): boolean {
     const readLastHeader = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
     const path = `${this.#directory}/${formatSegmentName(this.currentSegment)}`;
     return equalBytes(withFile(this.#fs, path, 'read', readLastHeader), readLastHeader(this.#file));

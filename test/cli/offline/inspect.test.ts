@@ -181,7 +181,7 @@ describe('inspect()', () => {
     const fs = createDataDirectory('memory');
     writeSealedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
     expect(inspectDirectory(fs, false).findings).toMatchObject([
-      { file: 'node.json', kind: 'unreadable', message: expect.stringContaining('format is 99') },
+      { file: 'node.json', kind: 'unreadable', message: expect.stringContaining('has format 99') },
     ]);
   });
 

@@ -59,16 +59,16 @@ const KEY_VALUES = [
  * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a deleted key.
  */
 function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
-  const defaults = { sub: 0, lease: 0n, value: 'old' };
+  const defaults = { subRevision: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
-    { ...defaults, key: 'apple', revision: 3, created: 3, version: 1 },
-    { ...defaults, key: 'gone', revision: 3, sub: 1, created: 3, version: 1 },
-    { ...defaults, key: 'gone', revision: 9, created: 0, version: 0, value: '' },
-    ...keyValues.map(({ key, value, createRevision: created, modRevision: revision, version, lease }, i) => ({
+    { ...defaults, key: 'apple', revision: 3, createRevision: 3, version: 1 },
+    { ...defaults, key: 'gone', revision: 3, subRevision: 1, createRevision: 3, version: 1 },
+    { ...defaults, key: 'gone', revision: 9, createRevision: 0, version: 0, value: '' },
+    ...keyValues.map(({ key, value, createRevision, modRevision: revision, version, lease }, i) => ({
       key,
       revision,
-      sub: i,
-      created,
+      subRevision: i,
+      createRevision,
       version,
       lease,
       value: toLatin1(value),

@@ -59,7 +59,10 @@ export class StoreService implements NodeService {
 
   /** Applies an operation directly, without a client. */
   apply(operation: Operation): void {
-    this.machine.apply(this.machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
+    this.machine.apply(
+      this.machine.appliedIndex + 1,
+      encodeCommand({ kind: 'operation', operation, session: undefined }),
+    );
     this.#scheduleWatchDelivery();
   }
 
@@ -67,7 +70,7 @@ export class StoreService implements NodeService {
     switch (request.kind) {
       case 'write':
         this.#scheduleWatchDelivery();
-        return createResultReply(this.machine.apply(this.machine.applied + 1, request.command));
+        return createResultReply(this.machine.apply(this.machine.appliedIndex + 1, request.command));
       case 'query':
         return serveRead(this.machine, request);
       case 'status':
@@ -77,7 +80,7 @@ export class StoreService implements NodeService {
       case 'changeMembers':
       case 'compact':
       case 'ready':
-        return { kind: 'ok', index: this.machine.applied };
+        return { kind: 'ok', index: this.machine.appliedIndex };
       default:
         return unreachable(request);
     }

@@ -71,7 +71,10 @@ class FakeWatchService implements NodeService {
   }
 
   apply(operation: Operation): void {
-    this.machine.apply(this.machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
+    this.machine.apply(
+      this.machine.appliedIndex + 1,
+      encodeCommand({ kind: 'operation', operation, session: undefined }),
+    );
   }
 
   put(key: string, valueBytes = 1): void {

@@ -10,10 +10,10 @@ import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
   type StoreContents,
   readContents,
-  deliverParts,
+  deliverChunks,
   getSourceIdentity,
   openSource,
-  readParts,
+  readChunks,
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
@@ -117,7 +117,7 @@ const SCENARIOS: readonly Scenario[] = [
     run: (store) => {
       const source = openSource(SENDER);
       const incoming = store.receive(getSourceIdentity(SENDER, source));
-      for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
+      for (const [offset, bytes] of readChunks(source)) incoming.write(offset, bytes);
       source.close();
       expect(verifyIncoming(incoming)).toBe('valid');
       store.install(incoming);
@@ -313,7 +313,7 @@ function runRandomOperations(seed: string): {
       const receiver = openStore(disk, randomOptions(random));
       const source = openSource(store);
       const incoming = receiver.receive(getSourceIdentity(store, source));
-      deliverParts(incoming, readParts(source), random);
+      deliverChunks(incoming, readChunks(source), random);
       source.close();
       expect(verifyIncoming(incoming)).toBe('valid');
       receiver.install(incoming);

@@ -317,7 +317,7 @@ describe('back-pressure', () => {
 
   test('puts must come in revision order, even across flushes and restarts', () => {
     const { fs, store, writer } = createFilledStore();
-    const staleVersion = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
+    const staleVersion = { key: 'x', subRevision: 0, createRevision: 1, version: 1, lease: 0n, value: '' };
     expect(() => store.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow('in revision order');
     store.close();
     const reopenedStore = openStore(fs);

@@ -18,10 +18,10 @@ import {
 } from '../../../src/storage/lsm/table-format.ts';
 import type { EngineStats } from '../../../src/storage/version-engine.ts';
 import {
-  deliverParts,
+  deliverChunks,
   getSourceIdentity,
   openSource,
-  readParts,
+  readChunks,
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
@@ -102,9 +102,9 @@ export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
   manifest.close();
-  const tableFiles = Array.from(iterateTables(state.levels), ({ meta }) => `${formatFileNumber(meta.number)}.sst`);
+  const tableFiles = Array.from(iterateTables(state.levels), ({ meta }) => `${formatFileNumber(meta.fileNumber)}.sst`);
   const files = ['CURRENT', name, ...tableFiles];
-  if (state.checkpoint !== undefined) files.push(`${formatFileNumber(state.checkpoint.number)}.state`);
+  if (state.checkpoint !== undefined) files.push(`${formatFileNumber(state.checkpoint.fileNumber)}.state`);
   return files.toSorted();
 }
 
@@ -159,15 +159,15 @@ export class ManualCompactor implements Compactor {
 /** Creates the metadata of a table, for tests that need no files. */
 export function createTableMeta(number: number, overrides: Partial<TableMeta> = {}): TableMeta {
   return {
-    number,
+    fileNumber: number,
     bytes: 100,
     crc32: 0,
-    first: 'a',
-    last: 'z',
+    firstKey: 'a',
+    lastKey: 'z',
     revisionMin: number,
     revisionMax: number,
-    versions: 10,
-    obsolete: 0,
+    versionCount: 10,
+    obsoleteCount: 0,
     ...overrides,
   };
 }
@@ -209,7 +209,7 @@ export function createFilledStore(
 export function transferCheckpoint(sender: LsmStore, receiver: LsmStore): void {
   const source = openSource(sender);
   const incoming = receiver.receive(getSourceIdentity(sender, source));
-  deliverParts(incoming, readParts(source), new Random('way'));
+  deliverChunks(incoming, readChunks(source), new Random('way'));
   source.close();
   expect(verifyIncoming(incoming)).toBe('valid');
   receiver.install(incoming);

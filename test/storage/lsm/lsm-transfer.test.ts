@@ -7,10 +7,10 @@ import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
   readContents,
-  deliverParts,
+  deliverChunks,
   getSourceIdentity,
   openSource,
-  readParts,
+  readChunks,
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
@@ -34,7 +34,7 @@ describe('sending and receiving', () => {
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
     const source = openSource(sender);
     const incoming = store.receive(getSourceIdentity(sender, source));
-    deliverParts(incoming, readParts(source), new Random(1));
+    deliverChunks(incoming, readChunks(source), new Random(1));
     source.close();
     expect(verifyIncoming(incoming)).toBe('valid');
     const writeCalls: string[] = [];
@@ -54,7 +54,7 @@ describe('sending and receiving', () => {
   test('a checkpoint source reads no file when it is opened, and throws instead of sending damaged bytes', () => {
     const { fs, store } = createFilledStore();
     const intactSource = openSource(store);
-    const streamBytes = Buffer.concat(readParts(intactSource).map(([, bytes]) => bytes));
+    const streamBytes = Buffer.concat(readChunks(intactSource).map(([, bytes]) => bytes));
     intactSource.close();
     const reads = { count: 0 };
     fs.intercept = ({ kind }) => {
@@ -72,9 +72,9 @@ describe('sending and receiving', () => {
     let error: unknown;
     let sentBytes = 0;
     try {
-      for (const [offset, part] of readParts(source)) {
-        expect(Buffer.compare(part, streamBytes.subarray(offset, offset + part.length))).toBe(0);
-        sentBytes += part.length;
+      for (const [offset, chunk] of readChunks(source)) {
+        expect(Buffer.compare(chunk, streamBytes.subarray(offset, offset + chunk.length))).toBe(0);
+        sentBytes += chunk.length;
       }
     } catch (caught) {
       error = caught;
@@ -92,7 +92,7 @@ describe('sending and receiving', () => {
       if (kind === 'read') readPaths.push(path);
       return undefined;
     };
-    const streamBytes = Buffer.concat(readParts(source).map(([, bytes]) => bytes));
+    const streamBytes = Buffer.concat(readChunks(source).map(([, bytes]) => bytes));
     fs.intercept = undefined;
     expect(readPaths.length).toBeGreaterThan(5);
     expect(new Set(readPaths).size).toBe(readPaths.length);
@@ -110,34 +110,34 @@ describe('sending and receiving', () => {
   test('a checkpoint source does not send bytes that have changed on disk since it verified them', () => {
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 });
     const source = openSource(store);
-    readParts(source);
+    readChunks(source);
     const damagedFile = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
     const path = `${DIRECTORY}/${damagedFile}`;
     const bytes = fs.peekFile(path).slice();
     bytes[100] = (bytes[100] ?? 0) ^ 1;
     fs.overwriteFile(path, bytes);
-    expect(() => readParts(source)).toThrow(
+    expect(() => readChunks(source)).toThrow(
       `Cannot send "${path}": the bytes from 0 on have changed since they were verified`,
     );
     source.close();
     store.close();
   });
 
-  test('the receiver accepts a stream header that arrives in several parts', () => {
+  test('the receiver accepts a stream header that arrives in several chunks', () => {
     const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
     const source = openSource(sender);
     const fs = newDisk();
     const store = openStore(fs);
     const incoming = store.receive(getSourceIdentity(sender, source));
-    const [[, firstPart] = expect.fail(), ...rest] = readParts(source);
-    expect(firstPart.length).toBeGreaterThan(40);
-    for (let offset = 0; offset < firstPart.length; offset += 15) {
+    const [[, firstChunk] = expect.fail(), ...rest] = readChunks(source);
+    expect(firstChunk.length).toBeGreaterThan(40);
+    for (let offset = 0; offset < firstChunk.length; offset += 15) {
       expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toEqual([]);
-      incoming.write(offset, firstPart.subarray(offset, offset + 15));
-      expect(incoming.receivedBytes).toBe(Math.min(offset + 15, firstPart.length));
+      incoming.write(offset, firstChunk.subarray(offset, offset + 15));
+      expect(incoming.receivedBytes).toBe(Math.min(offset + 15, firstChunk.length));
     }
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toHaveLength(1);
-    for (const part of rest) incoming.write(...part);
+    for (const chunk of rest) incoming.write(...chunk);
     expect(verifyIncoming(incoming)).toBe('valid');
     store.install(incoming);
     expect(readContents(store)).toEqual(readContents(sender));
@@ -155,10 +155,10 @@ describe('sending and receiving', () => {
     const store = openStore(fs);
     const filesBefore = fs.list(DIRECTORY);
     const incoming = store.receive(getSourceIdentity(sender, source));
-    const parts = readParts(source).map(
+    const chunks = readChunks(source).map(
       ([offset, bytes], i) => [offset, i === 0 ? corrupt(bytes.slice()) : bytes] as const,
     );
-    for (const [offset, bytes] of parts) incoming.write(offset, bytes);
+    for (const [offset, bytes] of chunks) incoming.write(offset, bytes);
     expect(incoming.isComplete).toBe(true);
     expect(incoming.verify().kind).toBe('damaged');
     incoming.discard();
@@ -171,7 +171,7 @@ describe('sending and receiving', () => {
     const source = openSource(sender);
     const filesBefore = new Set(fs.list(DIRECTORY));
     const incoming = store.receive(getSourceIdentity(sender, source));
-    deliverParts(incoming, readParts(source), new Random(1));
+    deliverChunks(incoming, readChunks(source), new Random(1));
     const receivedTables = fs.list(DIRECTORY).filter((name) => !filesBefore.has(name) && name.endsWith('.sst'));
     expect(receivedTables.length).toBe(countTablesPerLevel(sender).reduce((sum, count) => sum + count, 0));
     const damagedFile = `${DIRECTORY}/${receivedTables[1] ?? ''}`;
@@ -190,7 +190,7 @@ describe('sending and receiving', () => {
     const fs = newDisk();
     let store = openStore(fs);
     const incoming = store.receive(identity);
-    for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
+    for (const [offset, bytes] of readChunks(source)) incoming.write(offset, bytes);
     store.close();
     const countTableFiles = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
     const receivedTableCount = countTableFiles();
@@ -201,7 +201,7 @@ describe('sending and receiving', () => {
     expect(countTableFiles()).toBe(receivedTableCount + 1);
     const resumed = store.receive(identity);
     expect(resumed.receivedBytes).toBeGreaterThan(0.8 * identity.totalBytes);
-    for (const [offset, bytes] of readParts(source)) resumed.write(offset, bytes);
+    for (const [offset, bytes] of readChunks(source)) resumed.write(offset, bytes);
     expect(verifyIncoming(resumed)).toBe('valid');
     store.install(resumed);
     expect(readContents(store)).toEqual(readContents(sender));
@@ -214,7 +214,7 @@ describe('sending and receiving', () => {
     const source = openSource(sender);
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 4 });
     const incoming = store.receive(getSourceIdentity(sender, source));
-    for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
+    for (const [offset, bytes] of readChunks(source)) incoming.write(offset, bytes);
     incoming.close();
     saveCheckpoint(store, { index: 5, term: 1 });
     store.close();
@@ -233,7 +233,7 @@ describe('sending and receiving', () => {
       finishBackgroundWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
-    readParts(source);
+    readChunks(source);
     source.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(fileCountWhileOpen);
     store.close();
@@ -269,7 +269,7 @@ describe('sending and receiving', () => {
         saveCheckpoint(store, { index: index + 1, term: 1 });
         const source = openSource(sender);
         const incoming = store.receive(getSourceIdentity(sender, source));
-        for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
+        for (const [offset, bytes] of readChunks(source)) incoming.write(offset, bytes);
         source.close();
         expect(verifyIncoming(incoming)).toBe('valid');
         fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });

@@ -34,18 +34,21 @@ function openManifest(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
 }
 
 /**
- * Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. The field `horizon`
- * is the compacted revision.
+ * Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1.
  */
 function createEdit(n: number): TreeEdit {
-  const level0 = { level: 0, meta: createTableMeta(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
-  const level1 = { level: 1, meta: createTableMeta(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
+  const level0 = { level: 0, meta: createTableMeta(2 * n, { firstKey: '\0', lastKey: '\xff' }), compactedRevision: 0 };
+  const level1 = {
+    level: 1,
+    meta: createTableMeta(2 * n - 2, { firstKey: '\0', lastKey: '\xff' }),
+    compactedRevision: 3,
+  };
   return {
-    added: n === 3 ? [level0, { ...level1, meta: { ...level1.meta, number: 5 } }] : [level0],
+    added: n === 3 ? [level0, { ...level1, meta: { ...level1.meta, fileNumber: 5 } }] : [level0],
     removed: n === 3 ? [2, 4] : [],
-    checkpoint: { index: 10 * n, term: n, number: 2 * n + 1, bytes: 100, crc32: 7 },
-    ...(n > 1 && { horizon: n }),
-    nextNumber: 2 * n + 2,
+    checkpoint: { index: 10 * n, term: n, fileNumber: 2 * n + 1, bytes: 100, crc32: 7 },
+    ...(n > 1 && { compactedRevision: n }),
+    nextFileNumber: 2 * n + 2,
   };
 }
 
@@ -128,11 +131,13 @@ describe('Manifest', () => {
   test('an invalid edit fails an assertion, and is not written', () => {
     const manifest = openManifest(createEmptyDisk());
     manifest.append(createEdit(1));
-    expect(() => manifest.append({ added: [], removed: [77], nextNumber: 9 })).toThrow('removes table 77');
-    expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow('moves the next file number back');
-    expect(() => manifest.append({ ...createEdit(2), nextNumber: 4 })).toThrow('the next free file number is 4');
+    expect(() => manifest.append({ added: [], removed: [77], nextFileNumber: 9 })).toThrow('removes table 77');
+    expect(() => manifest.append({ added: [], removed: [], nextFileNumber: 1 })).toThrow(
+      'moves the next file number back',
+    );
+    expect(() => manifest.append({ ...createEdit(2), nextFileNumber: 4 })).toThrow('the next free file number is 4');
     manifest.append(createEdit(2));
-    expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow(
+    expect(() => manifest.append({ added: [], removed: [], compactedRevision: 1, nextFileNumber: 9 })).toThrow(
       'compacted revision back',
     );
     expect(manifest.state).toEqual(STATES[2]);
@@ -148,7 +153,7 @@ describe('Manifest', () => {
     files.set('MANIFEST-000001', record.slice());
     expect(() => readState(createDisk(files))).toThrow(
       new StorageError(
-        'Cannot open manifest "data/lsm/MANIFEST-000001": its format is 2, this program reads up to 1; start a later version of it',
+        'Cannot open manifest "data/lsm/MANIFEST-000001": it has format 2, but this program supports only formats up to 1; upgrade oxide-kv',
       ),
     );
   });

@@ -29,13 +29,13 @@ const OPTIONS: LsmOptions = {
 const TABLE_BYTES = OPTIONS.tableBytesMax;
 
 /**
- * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table is written as its file
+ * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 c3]". Each table is written as its file
  * number and its key range. These optional fields may follow:
  *
  * - `900`: the size in bytes (default 100).
  * - `1..7`: the range of revisions (default: only the revision that equals the file number).
  * - `o5`: how many of the table's 10 versions are obsolete (default 0).
- * - `h3`: the compacted revision at the time when the table was written (default 0).
+ * - `c3`: the compacted revision at the time when the table was written (default 0).
  */
 function parseLevels(text: string): Levels {
   const added: LevelTable[] = [];
@@ -46,16 +46,16 @@ function parseLevels(text: string): Levels {
       const bytes = /(?:^| )(\d+)(?: |$)/.exec(fields)?.[1];
       const revisions = /(\d+)\.\.(\d+)/.exec(fields);
       const meta = createTableMeta(Number(number), {
-        first: first ?? '',
-        last: last ?? '',
+        firstKey: first ?? '',
+        lastKey: last ?? '',
         ...(bytes !== undefined && { bytes: Number(bytes) }),
         ...(revisions !== null && {
           revisionMin: Number(revisions[1]),
           revisionMax: Number(revisions[2]),
         }),
-        obsolete: Number(/o(\d+)/.exec(fields)?.[1] ?? 0),
+        obsoleteCount: Number(/o(\d+)/.exec(fields)?.[1] ?? 0),
       });
-      added.push({ level, meta, horizon: Number(/h(\d+)/.exec(fields)?.[1] ?? 0) });
+      added.push({ level, meta, compactedRevision: Number(/c(\d+)/.exec(fields)?.[1] ?? 0) });
     }
   }
   const levels = applyLevelsEdit(EMPTY_LEVELS, { added, removed: [] });
@@ -65,7 +65,7 @@ function parseLevels(text: string): Levels {
 function formatPlan(plan: CompactionPlan | undefined): string {
   if (plan === undefined) return 'nothing';
   const { reason, fromLevel, toLevel, inputs, isDeepest, isTrivialMove } = plan;
-  const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.number}`).join(' ');
+  const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.fileNumber}`).join(' ');
   const flags = `${isDeepest ? ' deepest' : ''}${isTrivialMove ? ' move' : ''}`;
   return `${reason}: ${numbers} → L${toLevel}${flags}${fromLevel > toLevel ? ' upwards!' : ''}`;
 }
@@ -73,7 +73,7 @@ function formatPlan(plan: CompactionPlan | undefined): string {
 interface Case {
   readonly name: string;
   readonly levels: string;
-  readonly horizon?: number;
+  readonly compactedRevision?: number;
   /** For each level, the last key that was compacted from it. */
   readonly cursors?: readonly (string | undefined)[];
   /**
@@ -192,82 +192,82 @@ const CASES: readonly Case[] = [
   {
     name: 'picks a table whose versions are all at or below the compacted revision, even if few of them are obsolete',
     levels: 'L2: 1[a-b 1..100 o1] 2[c-d 1..100]',
-    horizon: 100,
+    compactedRevision: 100,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
     name: 'ignores a table that was written at the current compacted revision',
-    levels: 'L2: 1[a-b 1..100 o3 h100]',
-    horizon: 100,
+    levels: 'L2: 1[a-b 1..100 o3 c100]',
+    compactedRevision: 100,
     expected: 'nothing',
   },
   {
     name: 'merges a table with obsolete versions into the next level if it overlaps tables there',
     levels: 'L1: 1[a-d 1..100 o1]\nL2: 2[b-c] 3[x-y]\nL3: 4[c-e]',
-    horizon: 100,
+    compactedRevision: 100,
     expected: 'history: L1:1 L2:2 → L2',
   },
   {
     name: 'moves a table with obsolete versions down if it overlaps only tables below the next level',
     levels: 'L1: 1[a-d 1..100 o1]\nL3: 4[c-e]',
-    horizon: 100,
+    compactedRevision: 100,
     expected: 'history: L1:1 → L2 move',
   },
   {
     name: 'ignores a table with too few obsolete versions below the compacted revision',
     levels: 'L2: 1[a-b 1..100 o4]',
-    horizon: 50,
+    compactedRevision: 50,
     expected: 'nothing',
   },
   {
     name: 'picks a table with enough obsolete versions below the compacted revision',
     levels: 'L2: 1[a-b 1..100 o6]',
-    horizon: 50,
+    compactedRevision: 50,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
     name: 'counts only the versions that have fallen below the compacted revision since the table was written',
-    levels: 'L2: 1[a-b 1..100 o9 h40]',
-    horizon: 50,
+    levels: 'L2: 1[a-b 1..100 o9 c40]',
+    compactedRevision: 50,
     expected: 'nothing',
   },
   {
     name: 'compacts level 0 into level 1 to drop its obsolete versions',
     levels: 'L0: 7[a-c 10..12 o2]\nL1: 1[a-b 1..9]',
-    horizon: 12,
+    compactedRevision: 12,
     expected: 'history: L0:7 L1:1 → L1 deepest',
   },
   {
     name: 'prefers the table with the most obsolete versions',
     levels: 'L1: 1[a-b 1..9 o3]\nL2: 2[c-d 1..9 o8] 3[e-f 1..9 o5]',
-    horizon: 9,
+    compactedRevision: 9,
     expected: 'history: L2:2 → L2 deepest',
   },
 ];
 
 describe('pickCompaction()', () => {
-  test.each(CASES)('$name', ({ levels, horizon = 0, cursors = [], expected }) => {
-    expect(formatPlan(pickCompaction({ levels: parseLevels(levels), options: OPTIONS, horizon, cursors }))).toBe(
-      expected,
-    );
+  test.each(CASES)('$name', ({ levels, compactedRevision = 0, cursors = [], expected }) => {
+    expect(
+      formatPlan(pickCompaction({ levels: parseLevels(levels), options: OPTIONS, compactedRevision, cursors })),
+    ).toBe(expected);
   });
 
   test('eventually picks nothing for any tree if there are no new writes', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(`rest/${seed}`);
       let levels = randomLevels(random);
-      const horizon = random.int(0, 1000);
+      const compactedRevision = random.int(0, 1000);
       const cursors: (string | undefined)[] = [];
       let lastFileNumber = 10_000;
       let steps = 0;
       for (; steps < 2000; steps++) {
-        const plan = pickCompaction({ levels, options: OPTIONS, horizon, cursors });
+        const plan = pickCompaction({ levels, options: OPTIONS, compactedRevision, cursors });
         if (plan === undefined) break;
         const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
-        if (plan.fromLevel > 0) cursors[plan.fromLevel] = computeKeyRange(sourceTables).last;
+        if (plan.fromLevel > 0) cursors[plan.fromLevel] = computeKeyRange(sourceTables).lastKey;
         const editedLevels = applyLevelsEdit(levels, {
-          added: simulateCompaction(plan, random, horizon, () => (lastFileNumber += 1)),
-          removed: plan.inputs.map(({ meta }) => meta.number),
+          added: simulateCompaction(plan, random, compactedRevision, () => (lastFileNumber += 1)),
+          removed: plan.inputs.map(({ meta }) => meta.fileNumber),
         });
         if (typeof editedLevels === 'string') expect.fail(`seed ${seed}: ${formatPlan(plan)}: ${editedLevels}`);
         levels = editedLevels;
@@ -284,26 +284,26 @@ describe('pickCompaction()', () => {
 function simulateCompaction(
   plan: CompactionPlan,
   random: Random,
-  horizon: number,
+  compactedRevision: number,
   allocateFileNumber: () => number,
 ): readonly LevelTable[] {
   if (plan.isTrivialMove) return plan.inputs.map((table) => ({ ...table, level: plan.toLevel }));
   if (random.chance(0.1)) return [];
   const keys = computeKeyRange(plan.inputs);
   const metas = plan.inputs.map(({ meta }) => meta);
-  const versions = metas.reduce((sum, meta) => sum + meta.versions, 0);
+  const versions = metas.reduce((sum, meta) => sum + meta.versionCount, 0);
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
   // Obsolete versions above the compacted revision cannot be dropped yet.
-  const dropsAllObsolete = plan.isDeepest && revisionMax <= horizon;
+  const dropsAllObsolete = plan.isDeepest && revisionMax <= compactedRevision;
   const meta = createTableMeta(allocateFileNumber(), {
     ...keys,
     bytes: Math.max(1, Math.floor(metas.reduce((sum, { bytes }) => sum + bytes, 0) * random.fraction())),
     revisionMin: Math.min(...metas.map(({ revisionMin }) => revisionMin)),
     revisionMax,
-    versions,
-    obsolete: dropsAllObsolete ? 0 : random.int(0, versions),
+    versionCount: versions,
+    obsoleteCount: dropsAllObsolete ? 0 : random.int(0, versions),
   });
-  return [{ level: plan.toLevel, meta, horizon: plan.isDeepest ? horizon : 0 }];
+  return [{ level: plan.toLevel, meta, compactedRevision: plan.isDeepest ? compactedRevision : 0 }];
 }
 
 function randomLevels(random: Random): Levels {
@@ -315,14 +315,14 @@ function randomLevels(random: Random): Levels {
       const last = random.int(first, 0x7a);
       const revisionMin = level === 0 ? number * 10 : random.int(1, 900);
       const meta = createTableMeta(number++, {
-        first: String.fromCharCode(first),
-        last: String.fromCharCode(last),
+        firstKey: String.fromCharCode(first),
+        lastKey: String.fromCharCode(last),
         bytes: random.int(1, 400 * 10 ** level),
         revisionMin,
         revisionMax: revisionMin + random.int(0, level === 0 ? 9 : 100),
-        obsolete: random.int(0, 10),
+        obsoleteCount: random.int(0, 10),
       });
-      added.push({ level, meta, horizon: random.chance(0.3) ? random.int(0, 1000) : 0 });
+      added.push({ level, meta, compactedRevision: random.chance(0.3) ? random.int(0, 1000) : 0 });
       first = level === 0 ? random.int(0x61, 0x79) : last + 1;
     }
   }
@@ -333,7 +333,7 @@ function randomLevels(random: Random): Levels {
 describe('applyLevelsEdit()', () => {
   test('sorts level 0 from newest to oldest, and the other levels by key', () => {
     const levels = parseLevels('L0: 3[a-z 5..9] 4[a-z 20..30] 5[a-z 10..19]\nL2: 1[m-n] 2[a-b]');
-    expect(levels.map((tables) => tables.map(({ meta }) => meta.number))).toEqual([
+    expect(levels.map((tables) => tables.map(({ meta }) => meta.fileNumber))).toEqual([
       [4, 5, 3],
       [],
       [2, 1],
@@ -345,17 +345,17 @@ describe('applyLevelsEdit()', () => {
   });
 
   test.each([
-    ['a key in two tables of a sorted level', 'L1: 1[a-c]', { level: 1, first: 'c', last: 'd' }, 'overlap'],
+    ['a key in two tables of a sorted level', 'L1: 1[a-c]', { level: 1, firstKey: 'c', lastKey: 'd' }, 'overlap'],
     [
       'overlapping revision ranges in level 0',
       'L0: 1[a-c 5..9]',
       { level: 0, revisionMin: 8, revisionMax: 12 },
       'overlap',
     ],
-    ['a duplicate table number', 'L1: 9[a-c]', { level: 2, first: 'x' }, 'twice'],
+    ['a duplicate table number', 'L1: 9[a-c]', { level: 2, firstKey: 'x' }, 'twice'],
     ['a level that does not exist', '', { level: LEVELS_MAX }, 'into level'],
   ])('rejects %s', (_name, text, { level, ...overrides }, expectedError) => {
-    const added = [{ level, meta: createTableMeta(9, overrides), horizon: 0 }];
+    const added = [{ level, meta: createTableMeta(9, overrides), compactedRevision: 0 }];
     expect(applyLevelsEdit(parseLevels(text), { added, removed: [] })).toContain(expectedError);
   });
 
@@ -367,12 +367,12 @@ describe('applyLevelsEdit()', () => {
 
   test('a table with a new number may replace the tables that it was merged from', () => {
     const levels = parseLevels('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
-    const added = [{ level: 2, meta: createTableMeta(4), horizon: 0 }];
+    const added = [{ level: 2, meta: createTableMeta(4), compactedRevision: 0 }];
     const editedLevels = applyLevelsEdit(levels, { added, removed: [1, 2, 3] });
     expect(
       typeof editedLevels === 'string'
         ? editedLevels
-        : Array.from(iterateTables(editedLevels), ({ meta }) => meta.number),
+        : Array.from(iterateTables(editedLevels), ({ meta }) => meta.fileNumber),
     ).toEqual([4]);
   });
 });
@@ -384,13 +384,13 @@ describe('finding tables', () => {
     for (let seed = 0; seed < 50; seed++) {
       for (const [level, tables] of randomLevels(new Random(`find/${seed}`)).entries()) {
         for (const key of letters) {
-          const tablesWithKey = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
+          const tablesWithKey = tables.filter(({ meta }) => meta.firstKey <= key && key <= meta.lastKey);
           if (level > 0 && findTable(tables, key) !== tablesWithKey[0]) mismatches.push(`${seed}: findTable ${key}`);
-          const overlappingTables = findOverlapping(tables, { first: key, last: key });
+          const overlappingTables = findOverlapping(tables, { firstKey: key, lastKey: key });
           if (!isSame(overlappingTables, tablesWithKey)) mismatches.push(`${seed}: findOverlapping ${key}`);
           for (const end of [...letters.filter((letter) => letter > key), undefined]) {
             const tablesInRange = tables.filter(
-              ({ meta }) => meta.last >= key && (end === undefined || meta.first < end),
+              ({ meta }) => meta.lastKey >= key && (end === undefined || meta.firstKey < end),
             );
             if (!isSame(findTablesInRange(level, tables, { start: key, end }), tablesInRange))
               mismatches.push(`${seed}: findTablesInRange ${key} to ${end}`);

@@ -15,7 +15,7 @@ import { randomBelow, createTableDisk, openTable, normalizeVersions, put, writeV
 function addTables(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
   return metas.map((meta) => {
     cache.add(meta);
-    return cache.get(meta.number);
+    return cache.get(meta.fileNumber);
   });
 }
 
@@ -185,7 +185,7 @@ describe('the table cache', () => {
       expect(fs.openFileCount).toBe(filesMax);
     }
     // The cache keeps a descriptor in reserve even when no table is left.
-    for (const { number } of metas) cache.remove(number);
+    for (const { fileNumber } of metas) cache.remove(fileNumber);
     expect(fs.openFileCount).toBe(filesMax);
     cache.close();
     expect(fs.openFileCount).toBe(0);

@@ -76,8 +76,8 @@ function isSame(a: Version | undefined, b: Version | undefined): boolean {
   return (
     a.key === b.key &&
     a.revision === b.revision &&
-    a.sub === b.sub &&
-    a.created === b.created &&
+    a.subRevision === b.subRevision &&
+    a.createRevision === b.createRevision &&
     a.version === b.version &&
     a.lease === b.lease &&
     a.value === b.value
@@ -203,7 +203,7 @@ describe('a damaged table', () => {
     expect(error).toBeInstanceOf(StorageError);
     expect(error).toHaveProperty(
       'message',
-      'Cannot open table "tables/000001.sst": its format is 2, this program reads up to 1; start a later version of it',
+      'Cannot open table "tables/000001.sst": it has format 2, but this program supports only formats up to 1; upgrade oxide-kv',
     );
   });
 });

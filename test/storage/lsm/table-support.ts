@@ -20,8 +20,8 @@ export function put(
   return {
     key,
     revision,
-    sub: 0,
-    created: revision,
+    subRevision: 0,
+    createRevision: revision,
     version: 1,
     lease: 0n,
     value,
@@ -29,8 +29,8 @@ export function put(
   };
 }
 
-export function tombstone(key: string, revision: number, sub = 0): Version {
-  return { key, revision, sub, created: 0, version: 0, lease: 0n, value: '' };
+export function tombstone(key: string, revision: number, subRevision = 0): Version {
+  return { key, revision, subRevision, createRevision: 0, version: 0, lease: 0n, value: '' };
 }
 
 /** Sorts versions like a run: by key, and the newest version of each key first. */
@@ -72,9 +72,9 @@ export function randomVersions(random: Random, count: number): readonly Version[
     const scale = random.chance(0.1) ? 2 ** 40 : 1;
     const revision = (1 + i) * scale + randomBelow(random, scale);
     if (versions.some((other) => other.key === key && other.revision === revision)) continue;
-    const sub = random.chance(0.2) ? randomBelow(random, 300) : 0;
+    const subRevision = random.chance(0.2) ? randomBelow(random, 300) : 0;
     if (random.chance(0.2)) {
-      versions.push(tombstone(key, revision, sub));
+      versions.push(tombstone(key, revision, subRevision));
       continue;
     }
     const lease = random.chance(0.2) ? BigInt.asIntN(64, BigInt(randomBelow(random, 2 ** 31)) * -0x1_2345_6789n) : 0n;
@@ -82,12 +82,12 @@ export function randomVersions(random: Random, count: number): readonly Version[
     const value = random.chance(0.02) ? 'v'.repeat(5000) : 'v'.repeat(randomBelow(random, 40));
     versions.push(
       put(key, revision, value, {
-        sub,
+        subRevision,
         lease,
         ...(isFirstVersion
           ? {}
           : {
-              created: 1 + randomBelow(random, Math.min(revision, 2 ** 31)),
+              createRevision: 1 + randomBelow(random, Math.min(revision, 2 ** 31)),
               version: 2 + randomBelow(random, 500),
             }),
       }),
@@ -109,7 +109,7 @@ export function writeVersions(
   options: { readonly number?: number; readonly blockBytes?: number } = {},
 ): TableMeta {
   const { number = 1, blockBytes = 512 } = options;
-  const writer = new TableFileWriter({ fs, directory: 'tables', number, blockBytes, bloomBitsPerKey: 10 });
+  const writer = new TableFileWriter({ fs, directory: 'tables', fileNumber: number, blockBytes, bloomBitsPerKey: 10 });
   for (const version of versions) writer.add(version);
   return writer.finish();
 }

@@ -9,7 +9,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { createTableDisk, openTable, normalizeVersions, put, tombstone, writeVersions } from './table-support.ts';
 
 function createWriter(fs: CrashFileSystem): TableFileWriter {
-  return new TableFileWriter({ fs, directory: 'tables', number: 1, blockBytes: 512, bloomBitsPerKey: 10 });
+  return new TableFileWriter({ fs, directory: 'tables', fileNumber: 1, blockBytes: 512, bloomBitsPerKey: 10 });
 }
 
 /** Returns a function that adds the versions to a new table, for use with `toThrow()`. */
@@ -108,7 +108,7 @@ describe('a table writer', () => {
 
   test('rejects invalid versions', () => {
     expect(createAddCallback(put('a', 0))).toThrow('The revision of a version must be positive');
-    expect(createAddCallback(put('a', 1, 'v', { created: 2 }))).toThrow('not below its create revision');
+    expect(createAddCallback(put('a', 1, 'v', { createRevision: 2 }))).toThrow('not below its create revision');
     expect(createAddCallback({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone must have no value');
     expect(createAddCallback(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });
@@ -126,7 +126,7 @@ describe('a table writer', () => {
     const fs = createTableDisk();
     const max = Number.MAX_SAFE_INTEGER;
     const versions = [
-      put('', max, '', { created: max - 1, version: max, sub: max, lease: -(2n ** 63n) }),
+      put('', max, '', { createRevision: max - 1, version: max, subRevision: max, lease: -(2n ** 63n) }),
       put('', 2 ** 31, 'x', { lease: 2n ** 63n - 1n }),
       tombstone('', 1, 3),
       put('\u00ff'.repeat(65_536), 2 ** 32, 'v'.repeat(3 * 2 ** 20)),

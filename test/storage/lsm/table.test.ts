@@ -68,13 +68,13 @@ describe('a table', () => {
     const versions = [put('a', 9), put('a', 4), tombstone('b', 7), put('c', 3), tombstone('c', 2)];
     const meta = writeVersions(fs, versions, { number: 42 });
     expect(meta).toMatchObject({
-      number: 42,
-      first: 'a',
-      last: 'c',
+      fileNumber: 42,
+      firstKey: 'a',
+      lastKey: 'c',
       revisionMin: 2,
       revisionMax: 9,
-      versions: 5,
-      obsolete: 3,
+      versionCount: 5,
+      obsoleteCount: 3,
     });
     expect(meta.bytes).toBe(fs.peekFile('tables/000042.sst').length);
   });

@@ -39,7 +39,7 @@ describe('segment preallocation', () => {
     expect(crashWorstCase(fs).peekFile(FIRST_SEGMENT)).toHaveLength(bytes);
   });
 
-  test('isInPlace detects that the file was replaced by an older copy padded with zeros, even before the first append', () => {
+  test('isSegmentFileCurrent detects a replacement by an older copy padded with zeros, even before the first append', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     appendText(wal, 'a');
@@ -47,11 +47,11 @@ describe('segment preallocation', () => {
     appendText(wal, 'b');
     wal.close();
     const reopenedWal = openWal(fs).wal;
-    expect(reopenedWal.isInPlace).toBe(true);
+    expect(reopenedWal.isSegmentFileCurrent).toBe(true);
     fs.rename(FIRST_SEGMENT, 'wal/aside');
-    expect(() => reopenedWal.isInPlace).toThrow(/ENOENT/);
+    expect(() => reopenedWal.isSegmentFileCurrent).toThrow(/ENOENT/);
     fs.overwriteFile(FIRST_SEGMENT, concatBytes([copy, new Uint8Array(1000)]));
-    expect(reopenedWal.isInPlace).toBe(false);
+    expect(reopenedWal.isSegmentFileCurrent).toBe(false);
   });
 
   test('the file grows with each record if preallocation fails', () => {

@@ -350,7 +350,7 @@ describe('Wal.open() and damage', () => {
     view.setUint32(8, 2, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
-      /its format is 2, this program reads up to 1; start a later version of it$/,
+      /it has format 2, but this program supports only formats up to 1; upgrade oxide-kv$/,
     );
     for (const name of ['000001.wal.bak', '1.wal', '0000001.wal', '000000.wal', 'notes']) {
       const fs = createDiskWithSegments({ [name]: new Uint8Array(0) });
