@@ -38,7 +38,7 @@ function createCrashingClient(): ClusterClient {
   const sendUnlessCrashed = async <T>(send: () => Promise<T>): Promise<T> => {
     if (!hasCrashed && Math.random() < CLIENT_CRASH_PROBABILITY) {
       hasCrashed = true;
-      countEvent('deaths');
+      countEvent('clientCrashes');
     }
     const response = hasCrashed ? undefined : await send();
     return response === undefined || hasCrashed ? new Promise<T>(() => {}) : response;
@@ -82,9 +82,9 @@ const createIncrementTask = (store: ClusterClient) => async (): Promise<void> =>
       for (const name of ['left', 'right'])
         tx.set(`count/${name}`, String(Number((await tx.getText(`count/${name}`)) ?? 0) + 1));
     });
-    countEvent('counted');
+    countEvent('acknowledgedIncrements');
   } catch (error) {
-    if (error instanceof OxideError && error.code === 'unknown') countEvent('perhaps counted');
+    if (error instanceof OxideError && error.code === 'unknown') countEvent('unknownIncrements');
     throw error;
   }
 };
@@ -118,7 +118,7 @@ const crashAndRestartNode = async (): Promise<void> => {
   if (performance.now() > endMs - 3000) return sleep(100);
   const node = at(clusters, randomInt(clusters.length)).node(1 + randomInt(3));
   await node.crash();
-  countEvent('crashes');
+  countEvent('nodeCrashes');
   await sleep(300 + randomInt(700));
   await node.restart();
 };
@@ -150,7 +150,7 @@ await Promise.all(
 );
 
 await createAuditTask(getStore(0))();
-const counted = Number(await getStore(0).getText('count/left'));
+const finalCounterValue = Number(await getStore(0).getText('count/left'));
 await Promise.all(stores.slice(1).map((each) => each.close()));
 // Requests that crashed clients have already sent may still arrive, so wait until they have timed out.
 await sleep(TIMEOUT_MS);
@@ -161,17 +161,23 @@ await getStore(0).close();
  * cluster as a shard (`SHARD_MARKER_PREFIX`).
  */
 const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
-const leftOver = scanResults
+const leftoverTransactionRecords = scanResults
   .flat()
   .filter(({ key }) => !key.toString('latin1').startsWith('\0shard\0'))
   .map(({ key, value }) => `${JSON.stringify(key.toString('latin1'))} ${value.toString('latin1')}`);
-const [acknowledgedIncrements = 0, unknownIncrements = 0] = [counts.get('counted'), counts.get('perhaps counted')];
-const isRight =
+const [acknowledgedIncrements = 0, unknownIncrements = 0] = [
+  counts.get('acknowledgedIncrements'),
+  counts.get('unknownIncrements'),
+];
+const passed =
   !counts.has('WRONG AUDIT') &&
   !counts.has('NOBODY ON DUTY') &&
-  leftOver.length === 0 &&
-  counted >= acknowledgedIncrements &&
-  counted <= acknowledgedIncrements + unknownIncrements;
-printResult({ machine: describeMachine(), ...Object.fromEntries(counts), counted, leftOver, isRight }, args.json);
+  leftoverTransactionRecords.length === 0 &&
+  finalCounterValue >= acknowledgedIncrements &&
+  finalCounterValue <= acknowledgedIncrements + unknownIncrements;
+printResult(
+  { machine: describeMachine(), ...Object.fromEntries(counts), finalCounterValue, leftoverTransactionRecords, passed },
+  args.json,
+);
 await Promise.all(clusters.map((cluster) => cluster.stop()));
-process.exit(isRight ? 0 : 1);
+process.exit(passed ? 0 : 1);
