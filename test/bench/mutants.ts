@@ -26,12 +26,17 @@ const { values } = parseArgs({
   },
 });
 const selectedNames = values.only?.split(',');
-const names = MUTANTS.map(({ name }) => name).filter(
-  (name) => selectedNames === undefined || selectedNames.includes(name),
-);
+const allNames = MUTANTS.map(({ name }) => name);
+const unknownName = selectedNames?.find((name) => !allNames.includes(name));
+const names = allNames.filter((name) => selectedNames === undefined || selectedNames.includes(name));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 if (values.help) print(HELP);
-else {
+else if (unknownName !== undefined) {
+  process.stderr.write(
+    `Unknown mutant "${unknownName}" in --only. Run "oxide-kv sim --broken list" to see the names\n`,
+  );
+  process.exitCode = 64;
+} else {
   const result = searchMutants(names, Number(values.budget), values.json ? () => undefined : print);
   if (values.json) print(JSON.stringify(result));
   if (result.missed.length > 0) process.exitCode = 1;
