@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Cluster, connect } from '../../src/index.ts';
 import { EtcdCluster, readEtcdVersion } from './etcd.ts';
-import { KEY_BYTES, type Measurement, VALUE_BYTES, type WriteFunction, measure } from './measure.ts';
+import { KEY_BYTES, type MeasuredSystem, type Measurement, VALUE_BYTES, measure } from './measure.ts';
 
 const HELP = `Usage: npm run bench -- [options]
 
@@ -96,15 +96,20 @@ async function compareSystems(directory: string): Promise<void> {
   await cluster.leader();
   const client = cluster.client();
   const etcd = version === undefined ? undefined : await EtcdCluster.start(directory);
-  const systems = new Map<string, WriteFunction>([['oxide-kv', (key, value) => client.set(key, value)]]);
+  const systems = new Map<string, MeasuredSystem>([['oxide-kv', { write: (key, value) => client.set(key, value) }]]);
   const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
-  if (etcdClient !== undefined) systems.set('etcd', (key, value) => etcdClient.set(key, value));
-  for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
+  if (etcd !== undefined && etcdClient !== undefined) {
+    systems.set('etcd', {
+      write: (key, value) => etcdClient.set(key, value),
+      readExternalCpuMicros: () => etcd.readCpuMicros(),
+    });
+  }
+  for (const system of systems.values()) await measure(system, { inFlight: 256, seconds: warmUpSeconds });
   const rows: ResultRow[] = [];
   for (const inFlight of values['in-flight'].split(',').map(Number)) {
     const runs = new Map<string, Measurement[]>([...systems.keys()].map((system) => [system, []]));
     for (let round = 0; round < rounds; round++) {
-      for (const [system, write] of systems) runs.get(system)?.push(await measure(write, { inFlight, seconds }));
+      for (const [name, system] of systems) runs.get(name)?.push(await measure(system, { inFlight, seconds }));
     }
     for (const [system, measured] of runs) rows.push({ system, inFlight, measured: findMedian(measured) });
     printRows(rows.filter((row) => row.inFlight === inFlight));
@@ -120,13 +125,14 @@ async function compareSystems(directory: string): Promise<void> {
 function printRows(rows: readonly ResultRow[]): void {
   const oxideResult = rows.find((row) => row.system === 'oxide-kv')?.measured;
   for (const { system, inFlight, measured } of rows) {
+    const { cpuMicrosPerWrite } = measured;
     const cells = [
       `${inFlight} in flight`.padEnd(16),
       system.padEnd(10),
       `${Math.round(measured.writesPerSecond)}/s`.padStart(10),
       `p50 ${measured.p50Ms.toFixed(2)} ms`.padStart(14),
       `p99 ${measured.p99Ms.toFixed(2)} ms`.padStart(16),
-      `CPU ${measured.cpuMicrosPerWrite.toFixed(1)} µs per write`.padStart(24),
+      (cpuMicrosPerWrite === undefined ? '' : `CPU ${cpuMicrosPerWrite.toFixed(1)} µs per write`).padStart(24),
     ];
     const ratio =
       oxideResult === undefined || system === 'oxide-kv'
@@ -144,7 +150,7 @@ async function runSoakTest(directory: string, seconds: number): Promise<void> {
   const term = cluster.view().term;
   const client = cluster.client();
   const samples: number[] = [];
-  const load = measure((key, value) => client.set(key, value), { inFlight: 256, seconds });
+  const load = measure({ write: (key, value) => client.set(key, value) }, { inFlight: 256, seconds });
   for (let elapsedSeconds = 10; elapsedSeconds <= seconds; elapsedSeconds += 10) {
     await sleep(10_000);
     const mebibytes = process.memoryUsage().rss / 2 ** 20;

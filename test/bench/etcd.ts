@@ -1,5 +1,6 @@
 /** Runs three etcd processes on loopback, and finds their leader through etcd's JSON gateway. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -7,6 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const CLIENT_PORT_BASE = 23_790;
 const PEER_PORT_BASE = 23_890;
 const START_TRIES = 100;
+/** Linux reports CPU times in /proc in ticks of 1/100 s (`USER_HZ`). */
+const MICROS_PER_TICK = 10_000;
 
 /** Returns the version of the etcd on the PATH, or undefined if there is none. */
 export function readEtcdVersion(): string | undefined {
@@ -67,6 +70,22 @@ export class EtcdCluster {
   /** The client port of the leader. */
   get port(): number {
     return this.#leaderPort;
+  }
+
+  /** Returns the CPU time that the three processes have used so far, or undefined if /proc does not have it, as on macOS. */
+  readCpuMicros(): number | undefined {
+    let ticks = 0;
+    try {
+      for (const { pid } of this.#processes) {
+        const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+        // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and `stime`.
+        const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+        ticks += Number(fields[11]) + Number(fields[12]);
+      }
+    } catch {
+      return undefined;
+    }
+    return ticks * MICROS_PER_TICK;
   }
 
   async close(): Promise<void> {
