@@ -16,11 +16,11 @@ export type Counts = Record<string, number>;
 /** The summary of a class, which the server sends to the teacher's page as JSON. It identifies no student. */
 export interface ClassSummary {
   /** The number of students who have joined. */
-  readonly learnerCount: number;
+  readonly studentCount: number;
   /** The number of students who have each lesson open, by the name of the lesson. */
-  readonly places: Counts;
+  readonly openCountByLesson: Counts;
   /** The number of students who have solved each lesson. */
-  readonly solved: Counts;
+  readonly solvedCountByLesson: Counts;
   /** The votes for each answer, by the name of the question's step. */
   readonly votes: Record<string, Counts>;
 }
@@ -79,10 +79,15 @@ export class Classroom {
   }
 
   summarize(): ClassSummary {
-    const summary: ClassSummary = { learnerCount: this.#students.size, places: {}, solved: {}, votes: {} };
+    const summary: ClassSummary = {
+      studentCount: this.#students.size,
+      openCountByLesson: {},
+      solvedCountByLesson: {},
+      votes: {},
+    };
     for (const { currentLesson, solvedLessons, answers } of this.#students.values()) {
-      increment(summary.places, currentLesson);
-      for (const name of solvedLessons) increment(summary.solved, name);
+      increment(summary.openCountByLesson, currentLesson);
+      for (const name of solvedLessons) increment(summary.solvedCountByLesson, name);
       for (const [name, key] of answers) increment((summary.votes[name] ??= {}), key);
     }
     return summary;

@@ -10,7 +10,7 @@ import { getOrSetStoredValue } from './progress.ts';
 import { formatText } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
-const EMPTY_SUMMARY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, votes: {} };
+const EMPTY_SUMMARY: ClassSummary = { studentCount: 0, openCountByLesson: {}, solvedCountByLesson: {}, votes: {} };
 const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
 const ACCESS_DENIED_TEXT = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
@@ -28,7 +28,7 @@ function hasServer(): boolean {
 /** Returns the random id by which the server recognizes this browser after a reload, and in another tab. */
 function getStudentId(): string | undefined {
   const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
-  return getOrSetStoredValue('learner') ?? getOrSetStoredValue('learner', digits.join(''));
+  return getOrSetStoredValue('student') ?? getOrSetStoredValue('student', digits.join(''));
 }
 
 /** Reports the student's progress whenever it changes, so neither a timer nor an open connection is needed. */
@@ -36,7 +36,7 @@ export function useClassroom(report: ProgressReport): void {
   const query = report.currentLesson === '' ? undefined : encodeReport(report);
   useEffect(() => {
     if (!hasServer() || query === undefined) return undefined;
-    const url = `report?learner=${getStudentId()}&${query}`;
+    const url = `report?student=${getStudentId()}&${query}`;
     // Every report is complete, so the next report makes up for a lost one.
     const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
     const listenerController = new AbortController();
@@ -79,7 +79,8 @@ export function TeacherView(): ReactNode {
           {joinUrl.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
-          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} in free play or on another page
+          <b>{summary.studentCount} joined</b>, {summary.openCountByLesson[FREE_PLAY_NAME] ?? 0} in free play or on
+          another page
         </p>
         {problem !== undefined && <p role="alert">{problem}</p>}
       </section>
@@ -121,9 +122,9 @@ function QrCode({ text }: { text: string }): ReactNode {
  * level, it is the share that has solved the level.
  */
 function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
-  const { places, solved, learnerCount } = summary;
+  const { openCountByLesson, solvedCountByLesson, studentCount } = summary;
   const isTour = kind === 'Tour';
-  const [heading, counts] = isTour ? ['Tour', places] : ['Levels', solved];
+  const [heading, counts] = isTour ? ['Tour', openCountByLesson] : ['Levels', solvedCountByLesson];
   return (
     <section aria-label={heading}>
       <h2>
@@ -134,8 +135,8 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
           <li key={name}>
             <small>{number}</small>
             <span className="grow">{title}</span>
-            {!isTour && name in places && <strong>{places[name]} here</strong>}
-            <progress aria-hidden="true" value={counts[name] ?? 0} max={learnerCount} />
+            {!isTour && name in openCountByLesson && <strong>{openCountByLesson[name]} here</strong>}
+            <progress aria-hidden="true" value={counts[name] ?? 0} max={studentCount} />
             <b>{counts[name]}</b>
           </li>
         ))}
@@ -152,7 +153,7 @@ function Poll({ lesson, summary }: { lesson: NumberedLesson; summary: ClassSumma
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
   return (
     <section className="teacher-poll" aria-label="Votes">
-      <small>{`${total} of ${summary.learnerCount} have answered`}</small>
+      <small>{`${total} of ${summary.studentCount} have answered`}</small>
       <p>{formatText(lesson.text)}</p>
       <h1>{formatText(text)}</h1>
       <ul>

@@ -7,7 +7,7 @@ const fallbackStorage = new Map<string, string>();
  * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values are kept in
  * memory until the page is closed.
  */
-export function getOrSetStoredValue(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
+export function getOrSetStoredValue(name: 'progress' | 'student' | 'teacher', value?: string): string | undefined {
   try {
     if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);
     return fallbackStorage.get(name) ?? localStorage.getItem(`oxide-kv.${name}`) ?? undefined;

@@ -62,27 +62,27 @@ test('serves the page with the attribute that enables classroom reports', async 
 test('counts only the first answer of each student, and remembers the solved levels', async () => {
   await getStatus(
     'PUT',
-    `report?learner=${ANN}&place=${TOUR_PAGE_NAME}&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
+    `report?student=${ANN}&place=${TOUR_PAGE_NAME}&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
   );
-  await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${SECOND_CHOICE}`);
+  await getStatus('PUT', `report?student=${ANN}&place=free`);
+  await getStatus('PUT', `report?student=${ANN}&place=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${SECOND_CHOICE}`);
   await getStatus(
     'PUT',
-    `report?learner=${BEN}&place=free&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
+    `report?student=${BEN}&place=free&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
   );
   expect(await readSummary()).toEqual({
-    learnerCount: 2,
-    places: { [LEVEL_NAME]: 1, free: 1 },
-    solved: { [LEVEL_NAME]: 2 },
+    studentCount: 2,
+    openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
+    solvedCountByLesson: { [LEVEL_NAME]: 2 },
     votes: { [TOUR_PAGE_NAME]: { [FIRST_CHOICE]: 2 } },
   });
 });
 
 test('notifies the teacher of a new report', async () => {
   const summaries = watchSummaries();
-  expect((await summaries.next()).value).toMatchObject({ learnerCount: 0 });
-  await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
+  expect((await summaries.next()).value).toMatchObject({ studentCount: 0 });
+  await getStatus('PUT', `report?student=${ANN}&place=free`);
+  expect((await summaries.next()).value).toMatchObject({ studentCount: 1 });
   await summaries.return();
 });
 
@@ -90,15 +90,15 @@ test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
   const report = { currentLesson: LEVEL_NAME, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
-  expect(await getStatus('PUT', `report?learner=${ANN}&${encodeReport(report)}`)).toBe(204);
+  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(204);
 });
 
 test('rejects hostile requests, which change nothing', async () => {
-  const validPath = `report?learner=${ANN}&place=free`;
+  const validPath = `report?student=${ANN}&place=free`;
   const cases: readonly (readonly [number, ...Parameters<typeof send>])[] = [
-    [400, 'PUT', 'report?learner=__proto__&place=free'],
-    [400, 'PUT', `report?learner=${ANN}&place=__proto__`],
-    [400, 'PUT', `report?learner=${ANN}&place=%ff%00<b>`],
+    [400, 'PUT', 'report?student=__proto__&place=free'],
+    [400, 'PUT', `report?student=${ANN}&place=__proto__`],
+    [400, 'PUT', `report?student=${ANN}&place=%ff%00<b>`],
     [400, 'PUT', `${validPath}&solved=constructor`],
     [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}:nonsense`],
     [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}`],
@@ -119,7 +119,7 @@ test('rejects hostile requests, which change nothing', async () => {
     expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
   const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
   expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
-  expect(await readSummary()).toMatchObject({ learnerCount: 0 });
+  expect(await readSummary()).toMatchObject({ studentCount: 0 });
 });
 
 test('accepts the host names of this machine and the configured name, and no others', async () => {
@@ -136,7 +136,10 @@ test('when the classroom is full, an IP address that registers many fake student
   for (let i = 0; i < STUDENTS_MAX + 50; i++)
     classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
   classroom.record(BEN, '10.0.0.2', honestReport);
-  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [TOUR_PAGE_NAME]: 2 } });
+  expect(classroom.summarize()).toMatchObject({
+    studentCount: STUDENTS_MAX,
+    openCountByLesson: { [TOUR_PAGE_NAME]: 2 },
+  });
 });
 
 /** Restarts the server with limits that are low enough for a test to reach. */
@@ -168,8 +171,8 @@ test("closes an idle connection, but not the teacher's stream", async () => {
   await summaries.next();
   const idleSocket = await openSocket();
   await expect.poll(() => idleSocket.closed).toBe(true);
-  await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
+  await getStatus('PUT', `report?student=${ANN}&place=free`);
+  expect((await summaries.next()).value).toMatchObject({ studentCount: 1 });
   await summaries.return();
 });
 

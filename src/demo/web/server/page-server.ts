@@ -2,7 +2,7 @@
  * The HTTP server of `oxide-kv learn`. It trusts no client, reads no request body, and has three routes:
  *
  *     GET /                      the page
- *     PUT /report?learner=ID&…   a student's progress (see `encodeReport`)
+ *     PUT /report?student=ID&…   a student's progress (see `encodeReport`)
  *     GET /class?token=TOKEN     an event stream of `ClassSummary`, for the teacher
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
@@ -138,7 +138,7 @@ export class PageServer {
   }
 
   #acceptReport(query: URLSearchParams, remoteAddress: string, response: ServerResponse): void {
-    const id = query.get('learner') ?? '';
+    const id = query.get('student') ?? '';
     const report = parseReport(query);
     if (!/^[\da-f]{32}$/.test(id) || report === undefined)
       return reject(response, 400, 'This report is invalid. Reload the page');
