@@ -221,7 +221,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
         </g>
         {entryOffsets.map((offset, i) => (
           <PositionedGroup key={i} point={offset} term={entries[i]?.term ?? 0}>
-            <Box width={18} height={18} rx={5} className="cargo" />
+            <Box width={18} height={18} rx={5} className="message-entry" />
             <text className="in-color">
               {i === entryOffsets.length - 1 && entries.length > entryOffsets.length ? '⋯' : entries[i]?.term}
             </text>

@@ -136,7 +136,7 @@ export function RpcGlyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNod
 /** A small SVG in a line of text. Its children must stay within 11 units of the origin, which is its centre. */
 export function InlineSvg({ term = 0, children }: { term?: number; children: ReactNode }): ReactNode {
   return (
-    <svg className="sample" viewBox="-11 -11 22 22" aria-hidden="true" style={createTermStyle(term)}>
+    <svg className="inline-svg" viewBox="-11 -11 22 22" aria-hidden="true" style={createTermStyle(term)}>
       {children}
     </svg>
   );

@@ -23,7 +23,7 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
         </a>
         <button className={getNavClassName('level')} aria-haspopup="dialog" onClick={() => onDialogChange('levels')}>
           {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
-          {levelNumber > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
+          {levelNumber > 0 && <span className="muted wide-only">of {LEVELS.length}</span>}
           <Icon name="down" />
         </button>
         <a className={getNavClassName('free')} href={`#${FREE_PLAY_NAME}`}>
@@ -46,7 +46,7 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
       </div>
       <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={safetyStatus} onClick={showSafety}>
         <Icon name={violation ? 'cross' : 'check'} />
-        <span className="roomy">{safetyStatus}</span>
+        <span className="wide-only">{safetyStatus}</span>
       </button>
       <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialogChange('glossary')}>
         ?
@@ -65,8 +65,8 @@ export function Brand({ caption }: { readonly caption: string }): ReactNode {
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
         ))}
       </svg>
-      <span className="roomy">Oxide-KV</span>
-      <small className="roomy">{caption}</small>
+      <span className="wide-only">Oxide-KV</span>
+      <small className="wide-only">{caption}</small>
     </a>
   );
 }

@@ -57,7 +57,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       </div>
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && (
-        <div className="course roomy">
+        <div className="level-progress wide-only">
           <small>{`${LEVELS.filter(({ name }) => solvedLevels.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
           <LevelProgressMarks {...props} levels={LEVELS} />
         </div>
@@ -120,7 +120,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
 
 function LevelProgressMarks({ scene, solvedLevels, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
-    <span className="ticks">
+    <span className="progress-marks">
       {levels.map(({ name }) => (
         <i key={name} className={name === scene.name ? 'here' : solvedLevels.includes(name) ? 'done' : ''} />
       ))}

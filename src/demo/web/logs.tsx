@@ -46,7 +46,7 @@ export function Logs(props: LogsProps): ReactNode {
         ({ server }, i) => server !== removedEntries[i - 1]?.server || i === removedEntries.length - 1,
       );
   const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
-  const sizeClass = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
+  const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? 'rows-small' : '';
   return (
     <>
       <h2 className="logs-title">
@@ -102,7 +102,7 @@ function Heading({ columns, onUnfold: onExpand }: { columns: readonly Column[]; 
           </th>
         ))}
         {['next', 'match'].map((word) => (
-          <th key={word} className="known">
+          <th key={word} className="leader-progress">
             {word}
             <span>Index</span>
           </th>
@@ -159,7 +159,7 @@ function Row(props: RowProps): ReactNode {
         </td>
       ))}
       {[progress?.nextIndex, progress?.matchIndex].map((value, i) => (
-        <td key={i} className={value === undefined ? 'known muted' : 'known'}>
+        <td key={i} className={value === undefined ? 'leader-progress muted' : 'leader-progress'}>
           {value ?? '–'}
         </td>
       ))}

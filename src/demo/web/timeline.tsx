@@ -52,7 +52,7 @@ export function Timeline(props: TimelineProps): ReactNode {
         <Icon name="step" />
       </button>
       <Track {...props} />
-      <b className="roomy">{formatTime(nowMs)}</b>
+      <b className="wide-only">{formatTime(nowMs)}</b>
       {speed !== undefined && (
         <select
           aria-label="Speed"

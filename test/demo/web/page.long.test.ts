@@ -115,9 +115,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => link.inputValue()).toContain('okv');
     const sharedPage = await openPage(new URL(await link.inputValue()).hash.slice(1));
     expect(await sharedPage.locator('.goal').innerText()).toMatch(/Solved\s*1 move/);
-    expect(await sharedPage.locator('.course').innerText()).toMatch(/^0 of/);
+    expect(await sharedPage.locator('.level-progress').innerText()).toMatch(/^0 of/);
     await page.reload();
-    await expect.poll(() => page.locator('.course').textContent()).toMatch(/^1 of/);
+    await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^1 of/);
   });
 
   test('puts the task of a level first on a phone, and hides its question once the level is solved', async () => {
