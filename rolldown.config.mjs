@@ -53,7 +53,7 @@ writeFileSync('dist/oxide-kv.html', renderPage(page));
 
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */
 function bundlePage() {
-  const shims = resolve('src/demo/web/node.ts');
+  const shims = resolve('src/demo/web/node-shims.ts');
   // The shims replace the modules of Node.js, directories and ports, and the connection to a real etcd.
   const replaced = /^node:|\/(?:cluster-directory|virtual-servers|etcd\/connection)\.ts$/;
   return build({

@@ -34,7 +34,11 @@ const TOP_LEVEL_ENTRY =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
-const ENTRY_POINTS: ReadonlySet<string> = new Set(['src/index.ts', 'src/demo/web/main.tsx', 'src/demo/web/node.ts']);
+const ENTRY_POINTS: ReadonlySet<string> = new Set([
+  'src/index.ts',
+  'src/demo/web/main.tsx',
+  'src/demo/web/node-shims.ts',
+]);
 
 const root = new URL('..', import.meta.url);
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8');

@@ -37,7 +37,7 @@ function createDictionaryValidator<T>(
 ): is.Validator<Readonly<Record<string, T>>> {
   return (value, name) => {
     const entries = Object.entries(is.expectObject(value, name)).slice(0, countMax);
-    return Object.fromEntries(entries.map(([key, each]) => [text(key, name), validateItem(each, name)]));
+    return Object.fromEntries(entries.map(([key, each]) => [validateText(key, name), validateItem(each, name)]));
   };
 }
 
@@ -50,66 +50,82 @@ function keepFirstItems<T>(validateItem: is.Validator<T>): is.Validator<readonly
   return (value, name) => is.expectList(validateItem)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
-/** The constants below are validators, each named after the value that it validates. */
-const text = is.mapValidator(is.expectText(), (fullText) =>
+const validateText = is.mapValidator(is.expectText(), (fullText) =>
   fullText.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
 );
-const texts = keepFirstItems(text);
-const node = is.expectNatural(1, NODES_MAX);
+const validateTexts = keepFirstItems(validateText);
+const validateNodeId = is.expectNatural(1, NODES_MAX);
 /**
  * A faulty node may compute any number, and JSON writes `NaN` as `null`. Numbers are clamped to the safe integers, which the page
  * can handle.
  */
-const number = is.mapValidator(allowNull(is.expectNumber(-Infinity, Infinity)), (value) =>
+const validateNumber = is.mapValidator(allowNull(is.expectNumber(-Infinity, Infinity)), (value) =>
   Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
 );
 
-const state = pickFields({
+const validateState = pickFields({
   role: is.expectEnum('follower', 'candidate', 'leader'),
-  currentTerm: number,
-  votedFor: allowNull(number),
-  log: keepFirstItems(pickFields({ term: number, command: allowNull(text) })),
-  commitIndex: number,
-  matchIndex: is.allowMissing(createDictionaryValidator(number, NODES_MAX + 1)),
+  currentTerm: validateNumber,
+  votedFor: allowNull(validateNumber),
+  log: keepFirstItems(pickFields({ term: validateNumber, command: allowNull(validateText) })),
+  commitIndex: validateNumber,
+  matchIndex: is.allowMissing(createDictionaryValidator(validateNumber, NODES_MAX + 1)),
 });
 
 const INPUT_VALIDATORS = {
-  timer: pickFields({ kind: is.expectEnum('timer'), name: text }),
-  message: pickFields({ kind: is.expectEnum('message'), id: number, isRepeated: is.expectBoolean }),
-  command: pickFields({ kind: is.expectEnum('command'), command: text }),
+  timer: pickFields({ kind: is.expectEnum('timer'), name: validateText }),
+  message: pickFields({ kind: is.expectEnum('message'), id: validateNumber, isRepeated: is.expectBoolean }),
+  command: pickFields({ kind: is.expectEnum('command'), command: validateText }),
   restart: pickFields({ kind: is.expectEnum('restart'), isTorn: is.expectBoolean }),
 };
-const inputKind = is.expectEnum('timer', 'message', 'command', 'restart');
-const input: is.Validator<FailureStep['input']> = (value, name) =>
-  INPUT_VALIDATORS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
+const validateInputKind = is.expectEnum('timer', 'message', 'command', 'restart');
+const validateInput: is.Validator<FailureStep['input']> = (value, name) =>
+  INPUT_VALIDATORS[validateInputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
 
-const sent = keepFirstItems(pickFields({ id: number, from: node, to: number, type: text, json: text }));
-const reactionFields = { node, state, sent, printed: texts };
-const timers = keepFirstItems(pickFields({ name: text, remainingMs: number }));
+const validateSentMessages = keepFirstItems(
+  pickFields({ id: validateNumber, from: validateNodeId, to: validateNumber, type: validateText, json: validateText }),
+);
+const reactionFields = {
+  node: validateNodeId,
+  state: validateState,
+  sent: validateSentMessages,
+  printed: validateTexts,
+};
+const validateTimers = keepFirstItems(pickFields({ name: validateText, remainingMs: validateNumber }));
 
 const validateFailure: is.Validator<LinkedFailure> = pickFields({
-  stage: is.mapValidator(number, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
-  property: text,
-  definition: text,
-  text,
-  nodes: is.expectList(node, NODES_MAX),
-  index: is.allowMissing(number),
+  stage: is.mapValidator(validateNumber, (value) => ([1, 2, 3, 4] as const).find((stage) => stage === value)),
+  property: validateText,
+  definition: validateText,
+  text: validateText,
+  nodes: is.expectList(validateNodeId, NODES_MAX),
+  index: is.allowMissing(validateNumber),
   start: is.expectList(pickFields(reactionFields), NODES_MAX),
   steps: is.expectList(
-    pickFields({ ...reactionFields, input, applied: texts, atMs: is.allowMissing(number) }),
+    pickFields({
+      ...reactionFields,
+      input: validateInput,
+      applied: validateTexts,
+      atMs: is.allowMissing(validateNumber),
+    }),
     STEPS_MAX,
   ),
   stepCount: is.expectNatural(),
-  end: is.expectList(pickFields({ node, state, isDown: is.expectBoolean, timers }), NODES_MAX),
-  cause: is.allowMissing(pickFields({ text, node: is.allowMissing(node), step: is.allowMissing(number) })),
-  reread: texts,
+  end: is.expectList(
+    pickFields({ node: validateNodeId, state: validateState, isDown: is.expectBoolean, timers: validateTimers }),
+    NODES_MAX,
+  ),
+  cause: is.allowMissing(
+    pickFields({ text: validateText, node: is.allowMissing(validateNodeId), step: is.allowMissing(validateNumber) }),
+  ),
+  reread: validateTexts,
   error: is.allowMissing(
     pickFields({
       kind: is.expectEnum('syntax', 'exception', 'convention', 'limit'),
-      message: text,
-      remedy: is.allowMissing(text),
-      location: is.allowMissing(pickFields({ file: text, line: number, source: text })),
-      fields: is.allowMissing(createDictionaryValidator(text, 50)),
+      message: validateText,
+      remedy: is.allowMissing(validateText),
+      location: is.allowMissing(pickFields({ file: validateText, line: validateNumber, source: validateText })),
+      fields: is.allowMissing(createDictionaryValidator(validateText, 50)),
     }),
   ),
 });

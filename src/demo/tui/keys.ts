@@ -48,9 +48,9 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
 }
 
 /** Returns the effect of a key press. `key` is one of the strings that {@link splitKeys} returns. */
-export function handleKey(key: string, snapshot: DashboardState): KeyResult {
-  const { uiState, nodes, selectedNodeId } = snapshot;
-  const context = { ...snapshot, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
+export function handleKey(key: string, dashboard: DashboardState): KeyResult {
+  const { uiState, nodes, selectedNodeId } = dashboard;
+  const context = { ...dashboard, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
   if (key === 'ctrl+c') return { shouldQuit: true };
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};

@@ -59,14 +59,14 @@ describe('the story of a trace without timestamps or messages', () => {
     });
   }
 
-  function buildStoryLines(changes: readonly ServerChange[], violation?: Violation): readonly string[] {
+  function buildDiagramLines(changes: readonly ServerChange[], violation?: Violation): readonly string[] {
     const trace = createTrace(changes);
     const { title, steps } = buildDiagramContent(trace, violation ?? findViolation(trace));
     return [title, ...steps.map(({ text }) => text)];
   }
 
   test('explains a violation of Leader Append-Only', () => {
-    expect(buildStoryLines([...TWO_LEADERS, [1, { log: [] }]])).toMatchInlineSnapshot(`
+    expect(buildDiagramLines([...TWO_LEADERS, [1, { log: [] }]])).toMatchInlineSnapshot(`
       [
         "A leader changed its own log",
         "n1 leads term 1.",
@@ -78,7 +78,7 @@ describe('the story of a trace without timestamps or messages', () => {
 
   test('explains a violation of Log Matching', () => {
     expect(
-      buildStoryLines([
+      buildDiagramLines([
         ...TWO_LEADERS,
         [2, { log: [X2, Y3] }],
         [1, { role: 'follower', currentTerm: 2, log: [X1, Y3] }],
@@ -94,7 +94,8 @@ describe('the story of a trace without timestamps or messages', () => {
   });
 
   test('explains a violation of State Machine Safety', () => {
-    expect(buildStoryLines([...TWO_LEADERS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]])).toMatchInlineSnapshot(`
+    expect(buildDiagramLines([...TWO_LEADERS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]]))
+      .toMatchInlineSnapshot(`
       [
         "Two entries applied at one index",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
@@ -106,7 +107,7 @@ describe('the story of a trace without timestamps or messages', () => {
   });
 
   test('explains a violation of Leader Completeness when the commit comes after the election', () => {
-    expect(buildStoryLines([...TWO_LEADERS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
+    expect(buildDiagramLines([...TWO_LEADERS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
       [
         "A leader lacks a committed entry",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
@@ -126,7 +127,7 @@ describe('the story of a trace without timestamps or messages', () => {
       [2, {}, { kind: 'response', id: 2, server: 2, outcome: 'ok', text: 'not found', entry: undefined }],
     ];
     expect(
-      buildStoryLines(changes, {
+      buildDiagramLines(changes, {
         property: 'Linearizability',
         frameIndex: 5,
         servers: [2],
@@ -153,7 +154,7 @@ describe('the story of a trace without timestamps or messages', () => {
       requests: [],
       text: 'Two were elected.',
     };
-    expect(buildStoryLines(TWO_LEADERS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
+    expect(buildDiagramLines(TWO_LEADERS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
   });
 
   test('merges consecutive terms in which nothing happens into one band of the diagram', () => {
