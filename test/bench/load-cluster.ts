@@ -25,7 +25,7 @@ export interface ClusterLoadOptions {
    * The offered load, in puts per second, while a follower catches up. With 0, each client sends its next put as soon as it gets
    * a response.
    */
-  readonly offered: number;
+  readonly offeredPutsPerSecond: number;
   readonly directory: string;
 }
 
@@ -36,34 +36,34 @@ export interface ClusterLoadResult extends MemoryReport {
   /** The time from starting the threads until the last key has been read through a new leader. */
   readonly restartMs: number;
   /** The recovery events that the nodes reported. */
-  readonly recovery: readonly string[];
+  readonly recoveryEvents: readonly string[];
   /** The limit for the resident memory of the process. */
-  readonly boundMiB: number;
+  readonly memoryLimitMiB: number;
 }
 
 export interface RestartResult extends MemoryReport {
   readonly dataMiB: number;
   readonly putsPerSecond: number;
   /** The time from restarting a follower until the follower is running. */
-  readonly nodeRunsMs: number;
+  readonly followerStartupMs: number;
   /** The time from restarting a follower until the follower has applied all committed entries. */
-  readonly nodeCurrentMs: number;
+  readonly followerUpToDateMs: number;
   /**
    * The time that a follower needs to apply all entries that were committed before its restart, after it was down while every key
    * was written again.
    */
   readonly catchUpSeconds: number;
   /** The snapshot events of the catch-up. The list is empty if the follower caught up from the log. */
-  readonly snapshots: readonly string[];
+  readonly snapshotEvents: readonly string[];
   /** The rate before the catch-up, while two nodes run and the third is down. */
   readonly putsPerSecondBefore: number;
   readonly putsPerSecondDuring: number;
   /** The rate after the catch-up. All three nodes are running again, so the machine has more work than before the catch-up. */
   readonly putsPerSecondAfter: number;
   /** The rate during the catch-up, divided by the rate before it. */
-  readonly ratio: number;
+  readonly duringToBeforeRatio: number;
   /** The rate during the catch-up, divided by the rate after it. This isolates the cost of the catch-up itself. */
-  readonly ratioToAfter: number;
+  readonly duringToAfterRatio: number;
   readonly elections: number;
 }
 
@@ -184,11 +184,11 @@ export async function loadCluster(
   return {
     putsPerSecond,
     ...sampler.report,
-    boundMiB: computeClusterMemoryLimitMiB(options.engine, keys.count * keys.entryBytes, keys.count),
+    memoryLimitMiB: computeClusterMemoryLimitMiB(options.engine, keys.count * keys.entryBytes, keys.count),
     elections,
     diskMiB,
     restartMs,
-    recovery: restarted.listEvents('recover'),
+    recoveryEvents: restarted.listEvents('recover'),
   };
 }
 
@@ -215,14 +215,14 @@ export async function timeRestarts(options: ClusterLoadOptions, log: (line: stri
   const restartedMs = performance.now();
   const commitIndex = getCommitIndex(cluster);
   await cluster.node(follower).restart();
-  const nodeRunsMs = Math.round(performance.now() - restartedMs);
+  const followerStartupMs = Math.round(performance.now() - restartedMs);
   await waitUntilApplied(cluster, follower, commitIndex);
-  const nodeCurrentMs = Math.round(performance.now() - restartedMs);
+  const followerUpToDateMs = Math.round(performance.now() - restartedMs);
 
   log('one node is down during a second round of puts');
   await cluster.node(follower).crash();
   await writers.writeUntil(2 * keys.count);
-  if (options.offered > 0) writers.limitRate(options.offered);
+  if (options.offeredPutsPerSecond > 0) writers.limitRate(options.offeredPutsPerSecond);
   const load = writers.writeUntil(Infinity);
   await sleep(WARM_UP_MS);
   const putsPerSecondBefore = await measureRate(writers, () => sleep(MEASURE_BEFORE_MS));
@@ -252,15 +252,15 @@ export async function timeRestarts(options: ClusterLoadOptions, log: (line: stri
     dataMiB: Math.round((keys.count * keys.entryBytes) / 2 ** 20),
     putsPerSecond,
     ...sampler.report,
-    nodeRunsMs,
-    nodeCurrentMs,
+    followerStartupMs,
+    followerUpToDateMs,
     catchUpSeconds: Number((catchUpMs / 1000).toFixed(1)),
-    snapshots: listEvents('snapshot').filter((text) => text.includes('sends') || text.includes('install')),
+    snapshotEvents: listEvents('snapshot').filter((text) => text.includes('sends') || text.includes('install')),
     putsPerSecondBefore,
     putsPerSecondDuring,
     putsPerSecondAfter,
-    ratio: Number((putsPerSecondDuring / putsPerSecondBefore).toFixed(2)),
-    ratioToAfter: Number((putsPerSecondDuring / putsPerSecondAfter).toFixed(2)),
+    duringToBeforeRatio: Number((putsPerSecondDuring / putsPerSecondBefore).toFixed(2)),
+    duringToAfterRatio: Number((putsPerSecondDuring / putsPerSecondAfter).toFixed(2)),
     elections,
   };
 }

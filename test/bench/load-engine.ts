@@ -28,7 +28,7 @@ export interface EngineLoadResult extends MemoryReport {
   /** The time from opening the engine until the first key has been read. */
   readonly openMs: number;
   /** The limit for the resident memory of the process. */
-  readonly boundMiB: number;
+  readonly memoryLimitMiB: number;
   readonly stats: EngineStats;
 }
 
@@ -90,7 +90,7 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
     putsPerSecond: Math.round(keys.count / seconds),
     putsPerCpuSecond: Math.round((keys.count / (user + system)) * 1e6),
     ...sampler.report,
-    boundMiB: computeMemoryLimitMiB(engine, keys.count * keys.entryBytes, keys.count),
+    memoryLimitMiB: computeMemoryLimitMiB(engine, keys.count * keys.entryBytes, keys.count),
     diskMiB: Math.round(measureDirectoryBytes(directory) / 2 ** 20),
     openMs,
     stats,

@@ -32,7 +32,7 @@ const settings = {
   inFlight: args.number('inflight'),
   snapshotEntries: args.number('snapshot'),
   electionMs: args.number('election'),
-  offered: args.number('offered'),
+  offeredPutsPerSecond: args.number('offered'),
 };
 
 const directory = mkdtempSync(join(args.text('data'), 'oxide-kv-load-'));
@@ -56,9 +56,9 @@ try {
   rmSync(directory, { recursive: true, force: true });
 }
 
-function report(result: MemoryReport & { readonly boundMiB: number }): void {
+function report(result: MemoryReport & { readonly memoryLimitMiB: number }): void {
   printResult({ machine: describeMachine(), settings, ...result }, args.json);
-  if (result.residentMiBMax <= result.boundMiB) return;
-  printProgress(`The process used ${result.residentMiBMax} MiB, more than the limit of ${result.boundMiB}`);
+  if (result.residentMiBMax <= result.memoryLimitMiB) return;
+  printProgress(`The process used ${result.residentMiBMax} MiB, more than the limit of ${result.memoryLimitMiB}`);
   process.exitCode = 1;
 }

@@ -13,7 +13,7 @@ export interface CaughtMutant {
   readonly name: string;
   readonly profile: ProfileName;
   readonly invariant: string;
-  readonly seeds: number;
+  readonly seedCount: number;
   readonly cpuSeconds: number;
   /** The shortest fault script that was found, without the times of its steps. */
   readonly script: readonly string[];
@@ -49,19 +49,19 @@ export function chooseProfiles(name: string): readonly ProfileName[] {
 
 /** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
 export function searchMutant(name: string, budgetSeconds: number): CaughtMutant | undefined {
-  let seeds = 0;
+  let seedCount = 0;
   const start = process.cpuUsage();
   for (const profile of chooseProfiles(name)) {
     const profileStart = process.cpuUsage();
     for (let seed = 1; cpuSecondsSince(profileStart) < budgetSeconds; seed++) {
-      seeds += 1;
+      seedCount += 1;
       const { failure } = simulate(profile, { seed, broken: name });
       if (failure === undefined) continue;
       const cpuSeconds = cpuSecondsSince(start);
       const runsMax = SHRINK_RUNS_MAX[profile === 'core' || profile === 'log' ? 'core' : 'nodes'];
       const shrunk = shrinkFailure(profile, { seed, broken: name }, failure, runsMax);
       const script = shrunk.failure.script.map((step) => step.text);
-      return { name, profile, invariant: failure.invariant, seeds, cpuSeconds, script };
+      return { name, profile, invariant: failure.invariant, seedCount, cpuSeconds, script };
     }
   }
   return undefined;
@@ -112,7 +112,7 @@ export function searchMutants(
   return { machine, budgetSeconds, caught, missed, medianCpuSeconds, worstCpuSeconds };
 }
 
-function formatRow({ name, profile, seeds, cpuSeconds, invariant, script }: CaughtMutant): string {
-  const cells = [name.padEnd(33), profile.padEnd(10), String(seeds).padStart(6), cpuSeconds.toFixed(2).padStart(8)];
+function formatRow({ name, profile, seedCount, cpuSeconds, invariant, script }: CaughtMutant): string {
+  const cells = [name.padEnd(33), profile.padEnd(10), String(seedCount).padStart(6), cpuSeconds.toFixed(2).padStart(8)];
   return `${cells.join(' ')}  ${invariant.padEnd(28)} ${script.join(', ') || 'no fault needed'}`;
 }

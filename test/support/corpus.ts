@@ -19,7 +19,7 @@ export interface CorpusEntry {
   /**
    * What the seed showed when it was added to the corpus: the invariant that it violated, or the rare code paths that it reached.
    */
-  readonly showed: string;
+  readonly reason: string;
 }
 
 /** Replays an entry, and returns its failure, if it has one. */
@@ -49,11 +49,11 @@ export function formatCorpusEntry(entry: CorpusEntry): string {
 
 function isEntry(value: unknown): value is CorpusEntry {
   if (typeof value !== 'object' || value === null) return false;
-  const { profile, seed, omit, broken, showed }: Readonly<Record<string, unknown>> = { ...value };
+  const { profile, seed, omit, broken, reason }: Readonly<Record<string, unknown>> = { ...value };
   return (
     PROFILES.some((name) => name === profile) &&
     Number.isSafeInteger(seed) &&
-    typeof showed === 'string' &&
+    typeof reason === 'string' &&
     (broken === undefined || typeof broken === 'string') &&
     (omit === undefined || (Array.isArray(omit) && omit.every((number) => Number.isSafeInteger(number))))
   );
