@@ -8,12 +8,12 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['bench', () => import('./bench/bench.ts')],
   ['load', () => import('./bench/load.ts')],
   ['failover', () => import('./live/failover.ts')],
-  ['quiet', () => import('./live/quiet.ts')],
+  ['spurious-elections', () => import('./live/spurious-elections.ts')],
   ['members', () => import('./live/members.ts')],
   ['shards', () => import('./live/shards.ts')],
   ['programs', () => import('./live/programs.ts')],
-  ['check-nodes', () => import('./support/check-nodes.ts')],
-  ['sim-nodes', () => import('./bench/sim-nodes.ts')],
+  ['check-node-versions', () => import('./support/check-node-versions.ts')],
+  ['sim-node-versions', () => import('./bench/sim-node-versions.ts')],
 ]);
 
 // The name is removed from the arguments, so that the tool sees only its own options.

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { measureFailover } from '../live/failover-run.ts';
 import { measureMemberChanges } from '../live/members-run.ts';
-import { countElections } from '../live/quiet-run.ts';
+import { countElections } from '../live/spurious-elections-run.ts';
 import type { TargetMode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-run.ts';
 import { crashRepeatedly } from './crash-loop.ts';
@@ -18,14 +18,14 @@ async function runTorture(
   duration: { readonly seconds: number; readonly cycles: number },
 ): Promise<TortureResult> {
   print(`torture ${mode}, seed ${seed}`);
-  const config = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
+  const config = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', historyPath: '' };
   const listener = { log: print, showStatus: () => undefined };
   const result = await torture({ mode, seed, ...config, ...duration }, listener);
   print(JSON.stringify(result));
   expect(result.violations).toEqual([]);
   expect(result.ledgerWrites).toBeGreaterThan(0);
   const { ok, failed, unknown } = result.operations;
-  expect(result.checked).toBe(ok + failed + unknown);
+  expect(result.checkedOperations).toBe(ok + failed + unknown);
   return result;
 }
 
@@ -35,15 +35,15 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('torture: kill -9 of a cluster loses nothing', async () => {
-    const result = await runTorture('process', { cycles: 1, seconds: 60 });
-    expect(result.cycles).toBe(1);
-    expect(result.damage.kills).toBe(1);
+    const result = await runTorture('single-process', { cycles: 1, seconds: 60 });
+    expect(result.faultCycles).toBe(1);
+    expect(result.faultCounts.kills).toBe(1);
   }, 60_000);
 
   test('torture: killed, stopped and partitioned processes lose nothing, and the history is linearizable', async () => {
-    const result = await runTorture('processes', { cycles: 0, seconds: 18 });
-    expect(result.cycles).toBeGreaterThan(0);
-    expect(result.undecided).toBe(0);
+    const result = await runTorture('process-per-node', { cycles: 0, seconds: 18 });
+    expect(result.faultCycles).toBeGreaterThan(0);
+    expect(result.undecidedGroups).toBe(0);
   }, 120_000);
 
   test('failover: a client writes again soon after its leader has died', async () => {
@@ -59,8 +59,8 @@ describe('short runs of the live tests', () => {
     const result = await measureMemberChanges({ ...config, seed }, print);
     print(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
     expect(result.violations).toEqual([]);
-    expect(result.nodes).toHaveLength(3);
-    expect(result.nodes.every((id) => id > 3)).toBe(true);
+    expect(result.finalMembers).toHaveLength(3);
+    expect(result.finalMembers.every((id) => id > 3)).toBe(true);
     expect(result.acknowledged).toBeGreaterThan(100);
     // The target is an election timeout on an idle machine, but other tests run at the same time.
     expect(result.gapMs.p50).toBeLessThan(1000);

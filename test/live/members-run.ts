@@ -21,10 +21,10 @@ export interface MembersOptions {
 }
 
 export interface MeasuredChange {
-  /** A description of the change, such as `add a node`. The field name `what` is part of the `--json` output. */
-  readonly what: string;
+  /** A description of the change, such as `add a node`. */
+  readonly description: string;
   /** The duration of the call that makes the change. */
-  readonly tookMs: number;
+  readonly durationMs: number;
   /** The longest time without an acknowledged write, measured from `PAUSE_MS` before the change until `PAUSE_MS` after it. */
   readonly gapMs: number;
 }
@@ -33,7 +33,7 @@ export interface MembersResult {
   readonly changes: readonly MeasuredChange[];
   /** The percentiles of `MeasuredChange.gapMs` over all changes. */
   readonly gapMs: Percentiles;
-  readonly tookMs: Percentiles;
+  readonly durationMs: Percentiles;
   /** The minimum election timeout, which a gap should not exceed. */
   readonly electionMs: number;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
@@ -43,7 +43,7 @@ export interface MembersResult {
   /** The number of writes whose outcome is unknown. */
   readonly unknown: number;
   /** The final members, which include none of the initial ones. */
-  readonly nodes: readonly number[];
+  readonly finalMembers: readonly number[];
 }
 
 const ELECTION_MS = 250;
@@ -75,7 +75,7 @@ export async function measureMemberChanges(
       for (const step of generateSteps(cluster)) {
         const change = await measureChange(step, gapTimer);
         changes.push(change);
-        log(`${change.what}: ${Math.round(change.tookMs)} ms, longest gap ${Math.round(change.gapMs)} ms`);
+        log(`${change.description}: ${Math.round(change.durationMs)} ms, longest gap ${Math.round(change.gapMs)} ms`);
       }
     }
     await writers.stop();
@@ -84,12 +84,12 @@ export async function measureMemberChanges(
     return {
       changes,
       gapMs: computePercentiles(changes.map((change) => change.gapMs)),
-      tookMs: computePercentiles(changes.map((change) => change.tookMs)),
+      durationMs: computePercentiles(changes.map((change) => change.durationMs)),
       electionMs: ELECTION_MS,
       violations,
       acknowledged: ledger.totals.acknowledged,
       unknown: ledger.totals.unknown,
-      nodes: cluster.nodes.map((node) => node.id),
+      finalMembers: cluster.nodes.map((node) => node.id),
     };
   } finally {
     await cluster.stop();
@@ -97,29 +97,29 @@ export async function measureMemberChanges(
 }
 
 interface Step {
-  readonly what: string;
+  readonly description: string;
   readonly run: () => Promise<unknown>;
 }
 
 /** Yields the changes of one round. Each step is chosen after the previous one has run. */
 function* generateSteps(cluster: ClusterHandle): IterableIterator<Step> {
   const initialMembers = cluster.nodes.map((node) => node.id);
-  for (let i = 0; i < 2; i++) yield { what: 'add a node', run: () => cluster.addNode() };
-  yield { what: 'remove the leader', run: () => removeLeader(cluster) };
+  for (let i = 0; i < 2; i++) yield { description: 'add a node', run: () => cluster.addNode() };
+  yield { description: 'remove the leader', run: () => removeLeader(cluster) };
   const follower = cluster.nodes.findLast((node) => node.id !== cluster.view().leader);
   const id = follower?.id ?? 0;
-  yield { what: `remove n${id}, a follower`, run: () => cluster.removeNode(id, { keepData: false }) };
+  yield { description: `remove n${id}, a follower`, run: () => cluster.removeNode(id, { keepData: false }) };
   for (const memberId of initialMembers) {
     if (!cluster.nodes.some((node) => node.id === memberId)) continue;
     const role = cluster.view().leader === memberId ? 'the leader' : 'a follower';
     yield {
-      what: `replace n${memberId}, ${role}`,
+      description: `replace n${memberId}, ${role}`,
       run: () => cluster.replaceNode(memberId, { keepData: false }),
     };
   }
   for (const node of cluster.nodes)
     if (node.id !== cluster.view().leader)
-      yield { what: `transfer leadership to n${node.id}`, run: () => cluster.transferLeader(node.id) };
+      yield { description: `transfer leadership to n${node.id}`, run: () => cluster.transferLeader(node.id) };
 }
 
 async function removeLeader(cluster: ClusterHandle): Promise<void> {
@@ -132,9 +132,9 @@ async function measureChange(step: Step, gapTimer: GapTimer): Promise<MeasuredCh
   await sleep(PAUSE_MS);
   const startedMs = performance.now();
   await step.run();
-  const tookMs = performance.now() - startedMs;
+  const durationMs = performance.now() - startedMs;
   await sleep(PAUSE_MS);
-  return { what: step.what, tookMs, gapMs: gapTimer.end() };
+  return { description: step.description, durationMs, gapMs: gapTimer.end() };
 }
 
 /** Measures the longest time between two acknowledged writes. */

@@ -93,7 +93,7 @@ export class NodeProcesses {
   async terminate(node: number): Promise<void> {
     const child = this.#processes[node];
     if (child === undefined) return;
-    this.#faultCounter.add('quits');
+    this.#faultCounter.add('gracefulShutdowns');
     await this.#endProcess(node, child, 'SIGTERM');
   }
 
@@ -106,7 +106,7 @@ export class NodeProcesses {
 
   /** Suspends the process with SIGSTOP. */
   suspend(node: number): void {
-    this.#faultCounter.add('stops');
+    this.#faultCounter.add('suspensions');
     this.#suspendedNodes.add(node);
     this.#processes[node]?.child.kill('SIGSTOP');
   }
@@ -121,13 +121,13 @@ export class NodeProcesses {
   }
 
   delay(links: readonly Link[], delayMs: number): void {
-    this.#faultCounter.add('disturbedLinks');
+    this.#faultCounter.add('linkDelaysAndResets');
     this.#mesh.setState(links, { kind: 'open', delayMs });
   }
 
   /** Resets the connections of a link in the middle of a frame. */
   resetMidFrame(link: Link): void {
-    this.#faultCounter.add('disturbedLinks');
+    this.#faultCounter.add('linkDelaysAndResets');
     this.#mesh.resetMidFrame(link);
   }
 

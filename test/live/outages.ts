@@ -7,7 +7,7 @@ const OUTAGES_MAX = 100_000;
 
 export interface OutageReport {
   /** The durations of the outages. */
-  readonly windowMs: Percentiles;
+  readonly durationMs: Percentiles;
   /** The total duration of the outages, as a percentage of the run. */
   readonly percent: number;
 }
@@ -34,6 +34,6 @@ export class OutageTracker {
     const durationsMs = currentGapMs >= OUTAGE_MS_MIN ? [...this.#durationsMs, currentGapMs] : this.#durationsMs;
     const totalMs = durationsMs.reduce((sum, ms) => sum + ms, 0);
     const percent = (100 * totalMs) / Math.max(1, nowMs - this.#startedMs);
-    return { windowMs: computePercentiles(durationsMs), percent: Number(percent.toFixed(1)) };
+    return { durationMs: computePercentiles(durationsMs), percent: Number(percent.toFixed(1)) };
   }
 }

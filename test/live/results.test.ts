@@ -14,14 +14,26 @@ function createResultsPath(): string {
 
 test('appendResult() adds one line per run, and computeTotals() sums the torture runs of one commit', () => {
   const path = createResultsPath();
-  const damage = { kills: 3, stops: 2, partitions: 1 };
-  appendResult(path, 'torture', { seconds: 1800, damage, checked: 100, undecided: 0, violations: [] });
-  appendResult(path, 'torture', { seconds: 3600, damage, checked: 50, undecided: 1, violations: ['lost'] });
-  appendResult(path, 'failover', { seconds: 3600, damage });
+  const faultCounts = { kills: 3, suspensions: 2, partitions: 1 };
+  appendResult(path, 'torture', {
+    seconds: 1800,
+    faultCounts,
+    checkedOperations: 100,
+    undecidedGroups: 0,
+    violations: [],
+  });
+  appendResult(path, 'torture', {
+    seconds: 3600,
+    faultCounts,
+    checkedOperations: 50,
+    undecidedGroups: 1,
+    violations: ['lost'],
+  });
+  appendResult(path, 'failover', { seconds: 3600, faultCounts });
   const results = readResults(path);
   expect(results).toHaveLength(3);
   expect(results[0]).toMatchObject({
-    campaign: 'torture',
+    tool: 'torture',
     commit: getCurrentCommit(),
     machine: { node: process.version },
   });
@@ -31,10 +43,10 @@ test('appendResult() adds one line per run, and computeTotals() sums the torture
       runs: 2,
       hours: 1.5,
       kills: 6,
-      stops: 4,
+      suspensions: 4,
       partitions: 2,
-      checked: 150,
-      undecided: 1,
+      checkedOperations: 150,
+      undecidedGroups: 1,
       violations: 1,
     },
   ]);
@@ -42,7 +54,7 @@ test('appendResult() adds one line per run, and computeTotals() sums the torture
 
 test('computeTotals() sums each commit separately, and readResults() rejects a line that is not an object', () => {
   const path = createResultsPath();
-  writeFileSync(path, '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n');
+  writeFileSync(path, '{"tool":"torture","commit":"a"}\n{"tool":"torture","commit":"b","seconds":36}\n');
   expect(computeTotals(readResults(path)).map(({ commit: name, hours }) => [name, hours])).toEqual([
     ['a', 0],
     ['b', 0.01],
@@ -56,8 +68,8 @@ test('OutageTracker counts long waits between acknowledged writes, including the
   // Only the gaps of 300 ms and 1,000 ms are long enough to count as outages. They make up 91.5 % of the 1,420 ms.
   for (const nowMs of [10, 100, 400, 410, 1410]) outages.recordWrite(nowMs);
   expect(outages.report(1420)).toEqual({
-    windowMs: { count: 2, p50: 300, p99: 1000, max: 1000 },
+    durationMs: { count: 2, p50: 300, p99: 1000, max: 1000 },
     percent: 91.5,
   });
-  expect(outages.report(2410).windowMs).toEqual({ count: 3, p50: 1000, p99: 1000, max: 1000 });
+  expect(outages.report(2410).durationMs).toEqual({ count: 3, p50: 1000, p99: 1000, max: 1000 });
 });

@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { describeMachine } from './report.ts';
 
-/** The result of one run. Its `campaign` field names the tool that was run, and `damage` counts the injected faults. */
+/** The result of one run. */
 export type ResultLine = Readonly<Record<string, unknown>>;
 
 /** The sums over the runs of one commit. */
@@ -16,19 +16,19 @@ export interface CommitTotals {
   readonly hours: number;
   readonly kills: number;
   /** The number of processes or threads that were suspended and resumed. */
-  readonly stops: number;
+  readonly suspensions: number;
   readonly partitions: number;
   /** The number of operations that were checked for linearizability. */
-  readonly checked: number;
+  readonly checkedOperations: number;
   /** The number of key groups on which the linearizability checker gave up. */
-  readonly undecided: number;
+  readonly undecidedGroups: number;
   readonly violations: number;
 }
 
 /** Appends a run to the file, with its date, commit and machine. Throws if the file cannot be written. */
 export function appendResult(path: string, toolName: string, fields: ResultLine): void {
   const line = {
-    campaign: toolName,
+    tool: toolName,
     date: new Date().toISOString(),
     commit: getCurrentCommit(),
     machine: describeMachine(),
@@ -68,30 +68,30 @@ export function readResults(path: string): readonly ResultLine[] {
 export function computeTotals(results: readonly ResultLine[]): readonly CommitTotals[] {
   const sums = new Map<string, CommitTotals>();
   for (const result of results) {
-    if (result['campaign'] !== 'torture') continue;
+    if (result['tool'] !== 'torture') continue;
     const commitId = String(result['commit']);
     const sum = sums.get(commitId) ?? {
       commit: commitId,
       runs: 0,
       hours: 0,
       kills: 0,
-      stops: 0,
+      suspensions: 0,
       partitions: 0,
-      checked: 0,
-      undecided: 0,
+      checkedOperations: 0,
+      undecidedGroups: 0,
       violations: 0,
     };
-    const damage = toObjectOrEmpty(result['damage']);
+    const faultCounts = toObjectOrEmpty(result['faultCounts']);
     const violations = result['violations'];
     sums.set(commitId, {
       commit: commitId,
       runs: sum.runs + 1,
       hours: sum.hours + toNumberOrZero(result['seconds']) / 3600,
-      kills: sum.kills + toNumberOrZero(damage['kills']),
-      stops: sum.stops + toNumberOrZero(damage['stops']),
-      partitions: sum.partitions + toNumberOrZero(damage['partitions']),
-      checked: sum.checked + toNumberOrZero(result['checked']),
-      undecided: sum.undecided + toNumberOrZero(result['undecided']),
+      kills: sum.kills + toNumberOrZero(faultCounts['kills']),
+      suspensions: sum.suspensions + toNumberOrZero(faultCounts['suspensions']),
+      partitions: sum.partitions + toNumberOrZero(faultCounts['partitions']),
+      checkedOperations: sum.checkedOperations + toNumberOrZero(result['checkedOperations']),
+      undecidedGroups: sum.undecidedGroups + toNumberOrZero(result['undecidedGroups']),
       violations: sum.violations + (Array.isArray(violations) ? violations.length : 0),
     });
   }

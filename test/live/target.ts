@@ -7,17 +7,24 @@ export interface FaultCounts {
   /** The number of processes or threads that were killed. */
   readonly kills: number;
   /** The number of processes that were shut down gracefully. */
-  readonly quits: number;
+  readonly gracefulShutdowns: number;
   readonly restarts: number;
   /** The number of processes or threads that were suspended and resumed. */
-  readonly stops: number;
+  readonly suspensions: number;
   readonly partitions: number;
   /** The number of times that links were slowed or connections were reset. */
-  readonly disturbedLinks: number;
+  readonly linkDelaysAndResets: number;
 }
 
 export class FaultCounter {
-  #counts: FaultCounts = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
+  #counts: FaultCounts = {
+    kills: 0,
+    gracefulShutdowns: 0,
+    restarts: 0,
+    suspensions: 0,
+    partitions: 0,
+    linkDelaysAndResets: 0,
+  };
 
   get counts(): FaultCounts {
     return this.#counts;

@@ -20,10 +20,10 @@ const DOWNTIME_MS_MAX = 1000;
 const EVENTS_MAX = 200;
 
 /**
- * `process` runs `oxide-kv serve` in one child process. `processes` runs one `oxide-kv node` child process per node. `threads`
+ * `single-process` runs `oxide-kv serve` in one child process. `process-per-node` runs one `oxide-kv node` child process per node. `threads`
  * runs the nodes in threads of this process.
  */
-export type TargetMode = 'process' | 'processes' | 'threads';
+export type TargetMode = 'single-process' | 'process-per-node' | 'threads';
 
 export interface TargetOptions {
   readonly nodeCount: number;
@@ -37,9 +37,9 @@ export interface TargetOptions {
 
 export function createTarget(mode: TargetMode, options: TargetOptions): TortureTarget {
   switch (mode) {
-    case 'process':
+    case 'single-process':
       return new SingleProcessTarget(options);
-    case 'processes':
+    case 'process-per-node':
       return new ProcessPerNodeTarget(options);
     case 'threads':
       return new ThreadsTarget(options);
@@ -197,7 +197,7 @@ class ThreadsTarget implements TortureTarget {
     if (random.chance(0.25)) {
       const frozenMs = random.int(50, FREEZE_MS_MAX);
       at(nodes, firstVictim).freeze();
-      this.#faultCounter.add('stops');
+      this.#faultCounter.add('suspensions');
       await pause(frozenMs);
       at(nodes, firstVictim).thaw();
       return `freeze of one thread for ${frozenMs} ms`;

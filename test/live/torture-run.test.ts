@@ -151,11 +151,11 @@ function createFakeClient(store: {
 
 async function runTorture(flaw: Flaw, historyPath: string = ''): Promise<{ result: TortureResult; output: string }> {
   const logLines: string[] = [];
-  const baseOptions = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
+  const baseOptions = { mode: 'process-per-node', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
   const listener = { log: (line: string) => void logLines.push(line), showStatus: () => undefined };
-  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history: historyPath };
+  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, historyPath };
   const result = await torture(options, listener, undefined, () => new FakeStore(flaw));
-  for (const path of result.kept) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
+  for (const path of result.keptPaths) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return { result, output: logLines.join('\n') };
 }
 
@@ -165,16 +165,16 @@ test('torture() of a correct store finds no violation, checks every operation, a
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const { result } = await runTorture('none', path);
   expect(result.violations).toEqual([]);
-  expect(result.kept).toEqual([path]);
+  expect(result.keptPaths).toEqual([path]);
   const { ok, failed, unknown } = result.operations;
   expect(ok).toBeGreaterThan(100);
   expect(unknown).toBeGreaterThan(0);
-  expect({ checked: result.checked, undecided: result.undecided }).toEqual({
-    checked: ok + failed + unknown,
-    undecided: 0,
+  expect({ checkedOperations: result.checkedOperations, undecidedGroups: result.undecidedGroups }).toEqual({
+    checkedOperations: ok + failed + unknown,
+    undecidedGroups: 0,
   });
   const history = parseHistory(readFileSync(path));
-  expect(history).toHaveLength(result.checked);
+  expect(history).toHaveLength(result.checkedOperations);
   // After an operation with an unknown outcome, the client continues under a new process number, so the old number never appears
   // again.
   const retiredProcesses = new Set<number>();
@@ -196,27 +196,27 @@ test.each([
   async (flaw, pattern) => {
     const { result, output } = await runTorture(flaw);
     expect(result.violations.join('\n')).toMatch(pattern);
-    expect(result.cycles).toBeLessThan(30);
+    expect(result.faultCycles).toBeLessThan(30);
     expect(output).toContain('VIOLATION: ');
     expect(output).toContain('  a recent event');
     // The history file and the data directory are kept.
-    expect(result.kept).toHaveLength(2);
+    expect(result.keptPaths).toHaveLength(2);
   },
 );
 
 test('torture() stops early with a partial result when it is aborted', async () => {
   const controller = new AbortController();
   const baseOptions = {
-    mode: 'processes',
+    mode: 'process-per-node',
     nodes: 3,
     clients: 2,
     snapshotEntries: 1,
     dataDir: '',
-    history: '',
+    historyPath: '',
   } as const;
   const listener = { log: () => controller.abort(), showStatus: () => undefined };
   const options = { ...baseOptions, seconds: 600, cycles: 0, seed: 1 };
   const result = await torture(options, listener, controller.signal, () => new FakeStore('none'));
-  expect(result.cycles).toBe(1);
-  expect(result.checked).toBeGreaterThan(0);
+  expect(result.faultCycles).toBe(1);
+  expect(result.checkedOperations).toBeGreaterThan(0);
 });

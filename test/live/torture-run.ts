@@ -39,21 +39,21 @@ export interface TortureOptions {
    */
   readonly dataDir: string;
   /** The path of the history file. If this option is empty, the file is created in the data directory. */
-  readonly history: string;
+  readonly historyPath: string;
 }
 
 export interface TortureResult {
   readonly seconds: number;
   /** The number of faults that were injected and repaired. */
-  readonly cycles: number;
+  readonly faultCycles: number;
   /** The number of injected faults of each kind. */
-  readonly damage: FaultCounts;
+  readonly faultCounts: FaultCounts;
   /** The operations in the recorded history. */
   readonly operations: OperationCounts;
   /** How many of those operations were checked as part of a complete history. */
-  readonly checked: number;
+  readonly checkedOperations: number;
   /** The number of key groups on which the checker gave up. It should be 0. */
-  readonly undecided: number;
+  readonly undecidedGroups: number;
   /** The number of acknowledged writes in the ledger. They were verified after each fault and at the end. */
   readonly ledgerWrites: number;
   /**
@@ -65,7 +65,7 @@ export interface TortureResult {
   readonly recoveryMs: Percentiles;
   readonly outages: OutageReport;
   /** The paths that were kept for inspection, because of a violation or on request. */
-  readonly kept: readonly string[];
+  readonly keptPaths: readonly string[];
 }
 
 /** Receives the output of a run in progress. */
@@ -113,7 +113,7 @@ export async function torture(
   mkdirSync(parent, { recursive: true });
   // The directory is always new, because the checks know nothing of what an earlier run wrote.
   const directory = mkdtempSync(join(parent, 'oxide-kv-torture-'));
-  const historyPath = options.history === '' ? join(directory, 'history.jsonl') : options.history;
+  const historyPath = options.historyPath === '' ? join(directory, 'history.jsonl') : options.historyPath;
   const { nodes: nodeCount, seed, snapshotEntries } = options;
   const target = createStore(options.mode, { nodeCount, directory, seed, snapshotEntries });
   let shouldKeepDirectory = !isTemporary;
@@ -122,11 +122,11 @@ export async function torture(
     const tortureRun = new TortureRun({ options, target, historyPath, listener, signal });
     const result = await tortureRun.run();
     shouldKeepDirectory ||= result.violations.length > 0;
-    const kept = [
-      ...(options.history === '' && !shouldKeepDirectory ? [] : [historyPath]),
+    const keptPaths = [
+      ...(options.historyPath === '' && !shouldKeepDirectory ? [] : [historyPath]),
       ...(shouldKeepDirectory ? [directory] : []),
     ];
-    return { ...result, kept };
+    return { ...result, keptPaths };
   } finally {
     await target.stop();
     if (!shouldKeepDirectory) rmSync(directory, { recursive: true, force: true });
@@ -145,7 +145,7 @@ class TortureRun {
   readonly #recoveryTimesMs: number[] = [];
   readonly #startedMs: number = performance.now();
   readonly #outages: OutageTracker = new OutageTracker(this.#startedMs);
-  #cycles = 0;
+  #faultCycles = 0;
   #activity = 'starting';
 
   constructor(parts: {
@@ -162,7 +162,7 @@ class TortureRun {
     this.#recorder = new Recorder(parts.historyPath);
   }
 
-  async run(): Promise<Omit<TortureResult, 'kept'>> {
+  async run(): Promise<Omit<TortureResult, 'keptPaths'>> {
     const statusTimer = setInterval(() => this.#listener.showStatus(this.#formatStatus()), STATUS_INTERVAL_MS);
     const onAcknowledged = (): void => this.#outages.recordWrite(performance.now());
     try {
@@ -212,14 +212,14 @@ class TortureRun {
     while (!this.#shouldStop(seconds, cycles)) {
       this.#activity = 'between faults';
       await this.#pause(random.int(50, FAULT_INTERVAL_MS_MAX));
-      await this.#runStep('a fault cycle', () => this.#runFaultCycle(random.fork(String(this.#cycles))));
+      await this.#runStep('a fault cycle', () => this.#runFaultCycle(random.fork(String(this.#faultCycles))));
       this.#recordViolations(writers.violations);
       if (this.#violations.length > 0) return;
     }
   }
 
   #shouldStop(seconds: number, cycles: number): boolean {
-    if (this.#signal.aborted || (cycles > 0 && this.#cycles >= cycles)) return true;
+    if (this.#signal.aborted || (cycles > 0 && this.#faultCycles >= cycles)) return true;
     return performance.now() - this.#startedMs >= seconds * 1000;
   }
 
@@ -233,7 +233,7 @@ class TortureRun {
     const availableAtMs = performance.now();
     const recoveryMs = availableAtMs - repairedMs;
     this.#recoveryTimesMs.push(recoveryMs);
-    this.#cycles += 1;
+    this.#faultCycles += 1;
     this.#activity = 'reading';
     const violations = await this.#checkLedger();
     await this.#checkRetiredGroups(availableAtMs - FINAL_READ_DELAY_MS);
@@ -320,23 +320,23 @@ class TortureRun {
   }
 
   #formatStatus(): string {
-    const { kills, restarts, stops, partitions } = this.#target.faultCounts;
+    const { kills, restarts, suspensions, partitions } = this.#target.faultCounts;
     const { ok, failed, unknown } = this.#recorder.counts;
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000);
     return (
-      `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} suspensions, ` +
+      `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${suspensions} suspensions, ` +
       `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checkedCount} checked  ${this.#activity}`
     );
   }
 
-  #buildResult(outages: OutageReport): Omit<TortureResult, 'kept'> {
+  #buildResult(outages: OutageReport): Omit<TortureResult, 'keptPaths'> {
     return {
       seconds: Math.round((performance.now() - this.#startedMs) / 1000),
-      cycles: this.#cycles,
-      damage: this.#target.faultCounts,
+      faultCycles: this.#faultCycles,
+      faultCounts: this.#target.faultCounts,
       operations: this.#recorder.counts,
-      checked: this.#checker.checkedCount,
-      undecided: this.#checker.undecidedCount,
+      checkedOperations: this.#checker.checkedCount,
+      undecidedGroups: this.#checker.undecidedCount,
       ledgerWrites: this.#ledger.totals.acknowledged,
       violations: this.#violations.slice(0, VIOLATIONS_MAX),
       recoveryMs: computePercentiles(this.#recoveryTimesMs),

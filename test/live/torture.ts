@@ -7,10 +7,10 @@ import { type TortureResult, torture } from './torture-run.ts';
 const DESCRIPTION = `Injects faults into a store while clients use it, and ends with a verdict: whether an acknowledged write was
 lost, and whether the history of the clients is linearizable. Exit code 1 after a violation, 130 after Ctrl-C.
 
-  processes  one "oxide-kv node" per node, with a proxy on every link: kill -9 of the leader, a follower or all nodes,
-             SIGSTOP and SIGCONT, restarts, partitions, slow links, connection resets, and two of these at once
-  process    "oxide-kv serve" in a process of its own: kill -9 of the whole cluster
-  threads    one thread per node in this process: threads are terminated or frozen
+  process-per-node  one "oxide-kv node" per node, with a proxy on every link: kill -9 of the leader, a follower or all nodes,
+                    SIGSTOP and SIGCONT, restarts, partitions, slow links, connection resets, and two of these at once
+  single-process    "oxide-kv serve" in a process of its own: kill -9 of the whole cluster
+  threads           one thread per node in this process: threads are terminated or frozen
 
 The history is saved as JSON lines (src/sim/linearizability/history.ts has the format), for external checkers.`;
 
@@ -19,7 +19,7 @@ const STATUS_CHARACTERS_MAX = 200;
 const DUPLICATE_SIGNAL_WINDOW_MS = 300;
 
 const args = readArguments('torture', DESCRIPTION, {
-  mode: { help: 'processes, process or threads', value: 'processes' },
+  mode: { help: 'process-per-node, single-process or threads', value: 'process-per-node' },
   minutes: { help: 'duration of the run; may be a fraction', value: '10' },
   cycles: { help: 'stop after this many faults; 0: no limit', value: '0' },
   nodes: { help: 'number of nodes', value: '3' },
@@ -49,7 +49,7 @@ async function run(): Promise<void> {
     seed: args.number('seed') || 1 + Math.floor(Math.random() * 0xffff_fffe),
     snapshotEntries: args.number('snapshots'),
     dataDir: args.text('data'),
-    history: args.text('history'),
+    historyPath: args.text('history'),
   };
   printProgress(`seed ${settings.seed}`);
   const controller = new AbortController();
@@ -74,10 +74,10 @@ async function run(): Promise<void> {
   process.exitCode = result.violations.length > 0 ? 1 : signal.aborted ? 130 : 0;
 }
 
-function formatVerdict({ violations, undecided, checked, ledgerWrites }: TortureResult): string {
+function formatVerdict({ violations, undecidedGroups, checkedOperations, ledgerWrites }: TortureResult): string {
   if (violations.length > 0) return `FAILED: ${violations.length} violations`;
-  const undecidedNote = undecided > 0 ? `, the checker gave up on ${undecided} groups of keys` : '';
-  return `0 of ${ledgerWrites} acknowledged writes lost, ${checked} operations linearizable${undecidedNote}`;
+  const undecidedNote = undecidedGroups > 0 ? `, the checker gave up on ${undecidedGroups} groups of keys` : '';
+  return `0 of ${ledgerWrites} acknowledged writes lost, ${checkedOperations} operations linearizable${undecidedNote}`;
 }
 
 /** Prints lines to standard error. On a terminal, a status line below them is updated in place. */
@@ -105,7 +105,7 @@ function createStatusLine(): {
 }
 
 function parseMode(text: string): TargetMode {
-  if (text === 'process' || text === 'processes' || text === 'threads') return text;
-  printProgress(`--mode is "${text}", expected processes, process or threads`);
+  if (text === 'single-process' || text === 'process-per-node' || text === 'threads') return text;
+  printProgress(`--mode is "${text}", expected process-per-node, single-process or threads`);
   return process.exit(64);
 }

@@ -1,11 +1,11 @@
-/** Implements `npm run tool -- quiet`, which the help text below describes. */
-import { countElections } from './quiet-run.ts';
+/** Implements `npm run tool -- spurious-elections`, which the help text below describes. */
+import { countElections } from './spurious-elections-run.ts';
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Counts elections while the leader is healthy, in three phases of equal length: idle, at full load, and with followers that
 freeze for a second. Exit code 1 when an election takes place, or when an acknowledged write is lost.`;
 
-const args = readArguments('quiet', DESCRIPTION, {
+const args = readArguments('spurious-elections', DESCRIPTION, {
   seconds: { help: 'total duration of all phases', value: '120' },
   nodes: { help: 'number of nodes', value: '3' },
   inflight: { help: 'writes in flight at full load', value: '256' },

@@ -1,5 +1,5 @@
 /**
- * `npm run tool -- check-nodes [version…] [-- vitest arguments]` runs the tests on other versions of Node.js, 22 and 24 by
+ * `npm run tool -- check-node-versions [version…] [-- vitest arguments]` runs the tests on other versions of Node.js, 22 and 24 by
  * default. It downloads only the binaries (npm-packages.ts).
  */
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -26,7 +26,7 @@ export interface PhaseResult {
   /**
    * The number of times that a follower started a pre-vote. A failed pre-vote is harmless, but shows that a follower timed out.
    */
-  readonly candidacies: number;
+  readonly preVotes: number;
   /** The number of writes that were acknowledged. */
   readonly acknowledged: number;
   /** The longest stall of this process's event loop, which shows how overloaded the machine was. */
@@ -92,10 +92,10 @@ async function measurePhase(
   const initial = { term: cluster.view().term, acknowledged: ledger.totals.acknowledged };
   const phaseStartMs = cluster.view().atMs;
   const events: string[] = [];
-  let candidacies = 0;
+  let preVotes = 0;
   const stopListening = cluster.onEvent(({ atMs, node, level, kind, text }) => {
     if (atMs < phaseStartMs || level > 1) return;
-    if (kind === 'role' && text.includes('follower ⇒ pre-vote')) candidacies += 1;
+    if (kind === 'role' && text.includes('follower ⇒ pre-vote')) preVotes += 1;
     events.push(`${Math.round(atMs)} ms n${node} ${text}`);
   });
   const stopMeasuringStalls = measureEventLoopStalls();
@@ -109,17 +109,17 @@ async function measurePhase(
     name,
     seconds: Math.round(seconds),
     elections: cluster.view().term - initial.term,
-    candidacies,
+    preVotes,
     acknowledged: ledger.totals.acknowledged - initial.acknowledged,
     stallMsMax: stopMeasuringStalls(),
     syncMsMax: await stopMeasuringSyncs(),
   };
   log(
-    `${name}: ${result.elections} elections, ${candidacies} pre-votes in ${result.seconds} s, ` +
+    `${name}: ${result.elections} elections, ${preVotes} pre-votes in ${result.seconds} s, ` +
       `${result.acknowledged} writes acknowledged, longest stall of this thread ${result.stallMsMax} ms, ` +
       `longest sync ${result.syncMsMax} ms`,
   );
-  if (result.elections > 0 || candidacies > 0) for (const line of events) log(`  ${line}`);
+  if (result.elections > 0 || preVotes > 0) for (const line of events) log(`  ${line}`);
   return result;
 }
 
