@@ -15,8 +15,7 @@ import {
 import { readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { connect } from '../../src/client/connect.ts';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/index.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -104,21 +103,31 @@ describe('oxide-kv export and import', () => {
     expect(out.trimEnd().split('\n')).toEqual(lines.toSorted());
   });
 
-  test('a paginated scan, which export uses, sees a single revision despite concurrent writes', async () => {
+  test('an export sees a single revision despite concurrent writes', async () => {
     const value = 'y'.repeat(600_000);
     for (let i = 0; i < 4; i++) {
       await client.set(`moment/${i}`, value);
     }
-    const scanningClient = await connect([endpoint]);
-    const scannedLines: string[] = [];
-    for await (const keyValue of scanningClient.scan('moment/')) {
-      scannedLines.push(`${String(keyValue.key)} ${keyValue.value.length}`);
-      await client.set('moment/3', 'changed');
-      await client.set('moment/2x', 'new');
-      await client.delete('moment/2');
-    }
-    await scanningClient.close();
-    expect(scannedLines).toEqual([0, 1, 2, 3].map((i) => `moment/${i} ${value.length}`));
+    const context = createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
+    // The output is full after the first page, so the export waits for it to drain while the keys change.
+    vi.spyOn(context.out, 'write').mockImplementationOnce((chunk) => !context.outSink.write(chunk));
+    const waiting = new Promise<() => void>((resolve) => {
+      vi.spyOn(context.out, 'once').mockImplementationOnce((_event, listener) => {
+        resolve(listener);
+        return context.out;
+      });
+    });
+    const exporting = run(['export', '-', '--prefix', 'moment/'], context);
+    const drain = await waiting;
+    expect(context.outSink.text.includes('moment/2')).toBe(false);
+    await client.set('moment/3', 'changed');
+    await client.set('moment/2x', 'new');
+    await client.delete('moment/2');
+    drain();
+    expect(await exporting).toBe(0);
+    expect(context.outSink.text.replaceAll(value, 'old')).toBe(
+      [0, 1, 2, 3].map((i) => `{"key":"moment/${i}","value":"old"}\n`).join(''),
+    );
   });
 
   test('keys keep their remaining time to live in the output of export, scan and inspect, and expire after an import', async () => {
