@@ -67,7 +67,7 @@ describe('Cluster.addNode()', () => {
     const cluster = await startCluster({ nodes: 1 });
     const adding = catchErrorCode(cluster.addNode());
     await cluster.stop();
-    expect(await adding).toMatch(/closed|unknown|unavailable|no OxideError/);
+    expect(await adding).toMatch(/^(?:closed|unknown|unavailable)$/);
     expect(await catchErrorCode(cluster.addNode())).toBe('closed');
   });
 });
@@ -140,12 +140,21 @@ describe('Cluster.replaceNode()', () => {
     const remainingIds = [1, 2, 3, 4].filter((id) => id !== wipedNode?.id);
     await awaitVoters(cluster, remainingIds);
     // Link faults apply to the new node as they do to the old ones.
+    const laterEvents = collectEvents(cluster);
     cluster.isolate(4);
-    await cluster.client().set('a', '2');
-    cluster.rejoin(4);
-    await until('every node has applied its committed entries', () =>
-      cluster.view().nodes.every(({ status }) => status?.raft.applied === status?.raft.commit),
+    await until('the new node asks for pre-votes', () =>
+      laterEvents.some(({ node, kind, text }) => node === 4 && kind === 'role' && text.includes('⇒ pre-vote')),
     );
+    await cluster.client().set('b', '2');
+    const listNodesWithBothKeys = (): number[] =>
+      cluster
+        .view()
+        .nodes.filter(({ status }) => status?.keys === 2)
+        .map(({ id }) => id);
+    await until('the old nodes have the new key', () => listNodesWithBothKeys().length >= 2);
+    expect(listNodesWithBothKeys()).not.toContain(4);
+    cluster.rejoin(4);
+    await until('the new node has the new key', () => listNodesWithBothKeys().includes(4));
   });
 });
 
