@@ -21,9 +21,9 @@ test('TypeScript 5.6 compiles against the package without skipLibCheck', () => {
   const tsc = join(installPackage('typescript', '5.6'), 'bin', 'tsc');
   const flags = '--noEmit --strict --module nodenext --target es2022 --types node --pretty false';
   const args = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '20'), '..')];
-  const { stdout } = spawnSync(process.execPath, [...args, 'program.mts', 'program.cts'], {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [...args, 'program.mts', 'program.cts'], {
     cwd: folder,
     encoding: 'utf8',
   });
-  expect(stdout).toBe('');
+  expect({ status, stdout }, stderr).toEqual({ status: 0, stdout: '' });
 }, 300_000);
