@@ -37,6 +37,10 @@ class Replicas {
     );
   }
 
+  get hasPendingMessages(): boolean {
+    return this.#pendingMessages.length > 0;
+  }
+
   apply(id: NodeId, lastIndex: number): void {
     for (let index = (this.#appliedIndexes.get(id) ?? 0) + 1; index <= lastIndex; index++) {
       this.#appliedIndexes.set(id, index);
@@ -108,19 +112,16 @@ describe('CorruptionCheck', () => {
   });
 
   test('runs every ten seconds, and only after writes', () => {
-    const replicas = new Replicas(['right', 'wrong', 'wrong']);
-    const [leader] = [...replicas.checks.values()];
-    replicas.apply(1, 10);
-    replicas.startCheckIfDue(0, 10);
-    replicas.apply(1, 12);
-    // The first call is too early, and the second has the same last index as the previous check. Neither starts a check.
-    replicas.startCheckIfDue(9000, 12);
-    replicas.startCheckIfDue(20_000, 10);
-    replicas.deliver();
-    expect(leader?.problem).toBeUndefined();
-    replicas.startCheckIfDue(20_000, 12);
-    for (const id of [2, 3]) replicas.apply(id, 12);
-    replicas.deliver();
-    expect(replicas.corruptNodes).toEqual([1]);
+    const replicas = new Replicas(['right', 'right', 'right']);
+    const startsCheck = (nowMs: number, lastIndex: number): boolean => {
+      replicas.deliver();
+      replicas.startCheckIfDue(nowMs, lastIndex);
+      return replicas.hasPendingMessages;
+    };
+    expect(startsCheck(0, 10)).toBe(true);
+    expect(startsCheck(9999, 12)).toBe(false);
+    expect(startsCheck(10_000, 12)).toBe(true);
+    expect(startsCheck(30_000, 12)).toBe(false);
+    expect(startsCheck(30_000, 13)).toBe(true);
   });
 });
