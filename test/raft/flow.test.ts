@@ -115,7 +115,9 @@ describe('replication', () => {
     const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     // Each entry has 28 bytes, so four entries fit into an append of 115 bytes.
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
-    for (const packet of filterAppends(network.messages.heldMessages, 2)) {
+    const appends = filterAppends(network.messages.heldMessages, 2);
+    expect(appends).toHaveLength(10);
+    for (const packet of appends) {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
       expect(packet.message.entries.length).toBe(4);
     }

@@ -88,10 +88,12 @@ function isSame(a: Version | undefined, b: Version | undefined): boolean {
 function isReadCorrectOrRejected({ versions, meta }: TableFixture, bytes: Uint8Array, versionIndex: number): boolean {
   const table = createTable(bytes, meta);
   const target = versions[versionIndex % versions.length];
+  const matchesAllVersions = (scanned: readonly Version[]): boolean =>
+    scanned.length === versions.length && scanned.every((version, i) => isSame(version, versions[i]));
   const reads = [
     () => target !== undefined && isSame(table.get(target.key, target.revision), target),
-    () => [...table.scan()].every((version, i) => isSame(version, versions[i])),
-    () => [...table.scanUncached()].every((version, i) => isSame(version, versions[i])),
+    () => matchesAllVersions([...table.scan()]),
+    () => matchesAllVersions([...table.scanUncached()]),
   ];
   return reads.every((read) => {
     try {
