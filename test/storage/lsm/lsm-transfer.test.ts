@@ -210,7 +210,7 @@ describe('sending and receiving', () => {
   });
 
   test("opening the store removes an incoming checkpoint that is not newer than the store's own checkpoint", () => {
-    const { store: sender, fs: senderFs } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
+    const { store: sender } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
     const source = openSource(sender);
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 4 });
     const incoming = store.receive(getSourceIdentity(sender, source));
@@ -218,10 +218,11 @@ describe('sending and receiving', () => {
     incoming.close();
     saveCheckpoint(store, { index: 5, term: 1 });
     store.close();
+    const listIncomingFiles = (): string[] => fs.list(DIRECTORY).filter((name) => name.startsWith('incoming'));
+    expect(listIncomingFiles()).not.toEqual([]);
     openStore(fs).close();
-    expect(fs.list(DIRECTORY).filter((name) => name.startsWith('incoming'))).toEqual([]);
+    expect(listIncomingFiles()).toEqual([]);
     expectFilesMatchManifest(fs);
-    expect(senderFs.list(DIRECTORY).length).toBeGreaterThan(0);
   });
 
   test('the files of a checkpoint are not deleted until its source is closed', () => {

@@ -68,14 +68,14 @@ describe('Wal, power cut at every call', () => {
   test('a new log is recovered either empty or with its first record', () => {
     const powerCuts = cutPowerAtEveryCall(
       newDisk,
-      (fs) => {
+      (fs, markStep) => {
         const { wal } = openWal(fs);
         appendText(wal, 'a');
         wal.sync();
+        markStep('synced');
       },
       (crashedFs, step) => {
-        expect(step).toBe('start');
-        expect([[], ['a']]).toContainEqual(recoverTexts(crashedFs));
+        expect(step === 'synced' ? [['a']] : [[], ['a']]).toContainEqual(recoverTexts(crashedFs));
         expect(crashWorstCase(crashedFs).list('wal')).toEqual(['000001.wal']);
       },
     );
@@ -237,7 +237,8 @@ class WalStressTest {
       try {
         for (let i = 0; i < 60; i++) this.#runRandomOperation();
       } catch (error) {
-        if (!(error instanceof PowerCut)) this.#closeAfterFailure();
+        if (error instanceof StorageError && /EIO|ENOSPC/.test(error.message)) this.#closeAfterFailure();
+        else if (!(error instanceof PowerCut)) throw error;
       }
       this.#restart();
     }

@@ -268,21 +268,16 @@ describe('Wal.open() and damage', () => {
     const allTexts = ['one', 'two', 'three', 'four', 'last'];
     const intactBytes = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
     const lastStart = intactBytes.length - RECORD_HEADER_BYTES - 'last'.length;
-    let rejectedCount = 0;
-    let truncatedCount = 0;
     for (let bit = 0; bit < intactBytes.length * 8; bit++) {
       const fs = createDiskWithSegments({ '000001.wal': flipBit(intactBytes, bit) });
       if (bit >> 3 < lastStart) {
         expect(() => openWal(fs), `bit ${bit}`).toThrow(CorruptionError);
-        rejectedCount += 1;
       } else {
         const { records, truncation } = openWal(fs);
         expect(decodeTexts(records), `bit ${bit}`).toEqual(allTexts.slice(0, -1));
         expect(truncation?.offset).toBe(lastStart);
-        truncatedCount += 1;
       }
     }
-    expect([rejectedCount, truncatedCount]).toEqual([lastStart * 8, (intactBytes.length - lastStart) * 8]);
   });
 
   test('a segment other than the last is corrupt after any single-bit flip', () => {
