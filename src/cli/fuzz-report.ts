@@ -53,7 +53,7 @@ export function describeFailure(
   fuzzRun: {
     readonly profile: ProfileName;
     /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
-    readonly broken: string | undefined;
+    readonly mutantName: string | undefined;
     /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
     readonly omit: ReadonlySet<number>;
   },
@@ -73,7 +73,7 @@ export function describeFailure(
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [
     `--profile ${fuzzRun.profile}`,
-    ...(fuzzRun.broken === undefined ? [] : [`--broken ${fuzzRun.broken}`]),
+    ...(fuzzRun.mutantName === undefined ? [] : [`--broken ${fuzzRun.mutantName}`]),
     ...(omittedFaults.length === 0 ? [] : [`--omit ${omittedFaults.join(',')}`]),
   ];
   lines.push(`To reproduce: oxide-kv sim --seed ${seed} ${options.join(' ')} --trace`);

@@ -56,7 +56,7 @@ function addEntry(entry: CorpusEntry): void {
 function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
   const [profile = 'core'] = chooseProfiles(mutantName);
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
-    const { failure } = simulate(profile, { seed, broken: mutantName });
+    const { failure } = simulate(profile, { seed, mutantName });
     if (failure !== undefined) return { profile, seed, broken: mutantName, reason: failure.invariant };
   }
   return undefined;
@@ -64,7 +64,7 @@ function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
 
 /** Whether the entry no longer catches its mutant. */
 function isStale({ profile, seed, broken }: CorpusEntry): boolean {
-  return broken !== undefined && simulate(profile, { seed, broken }).failure === undefined;
+  return broken !== undefined && simulate(profile, { seed, mutantName: broken }).failure === undefined;
 }
 
 /** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */

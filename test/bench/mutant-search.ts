@@ -55,11 +55,11 @@ export function searchMutant(name: string, budgetSeconds: number): CaughtMutant 
     const profileStart = process.cpuUsage();
     for (let seed = 1; cpuSecondsSince(profileStart) < budgetSeconds; seed++) {
       seedCount += 1;
-      const { failure } = simulate(profile, { seed, broken: name });
+      const { failure } = simulate(profile, { seed, mutantName: name });
       if (failure === undefined) continue;
       const cpuSeconds = cpuSecondsSince(start);
       const runsMax = SHRINK_RUNS_MAX[profile === 'core' || profile === 'log' ? 'core' : 'nodes'];
-      const shrunk = shrinkFailure(profile, { seed, broken: name }, failure, runsMax);
+      const shrunk = shrinkFailure(profile, { seed, mutantName: name }, failure, runsMax);
       const script = shrunk.failure.script.map((step) => step.text);
       return { name, profile, invariant: failure.invariant, seedCount, cpuSeconds, script };
     }

@@ -27,7 +27,7 @@ export function replayEntry({ profile, seed, omit, broken }: CorpusEntry): strin
   const { failure } = simulate(profile, {
     seed,
     ...(omit === undefined ? {} : { omit: new Set(omit) }),
-    ...(broken === undefined ? {} : { broken }),
+    ...(broken === undefined ? {} : { mutantName: broken }),
   });
   return failure === undefined ? undefined : `${failure.invariant}: ${failure.message}`;
 }

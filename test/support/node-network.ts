@@ -57,7 +57,7 @@ const DEFAULT_PLAN: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
   historyRevisions: 100_000,
   storage: { kind: 'memory' },
   reserveBytes: 4 * 2 ** 20,
-  broken: undefined,
+  mutantName: undefined,
 };
 
 /** A simulated machine. It has a disk, and a node that may be running or down. */

@@ -37,7 +37,7 @@ interface FuzzRun {
   readonly profile: ProfileName;
   readonly seeds: readonly SeedRange[];
   /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
-  readonly broken: string | undefined;
+  readonly mutantName: string | undefined;
   /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
   readonly omit: ReadonlySet<number>;
   readonly threadCount: number;
@@ -91,14 +91,14 @@ function parseFuzzRun(args: Args): FuzzRun {
   const profile = PROFILES.find((name) => name === (args.text('profile') ?? 'core'));
   if (profile === undefined)
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
-  const broken = args.text('broken');
-  if (broken !== undefined && !MUTANTS.some(({ name }) => name === broken)) {
+  const mutantName = args.text('broken');
+  if (mutantName !== undefined && !MUTANTS.some(({ name }) => name === mutantName)) {
     const suggestion = findNearestWord(
-      broken,
+      mutantName,
       MUTANTS.map(({ name }) => name),
     );
     const hint = suggestion === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${suggestion}?`;
-    throw new UsageError(`There is no broken rule "${broken}"`, hint);
+    throw new UsageError(`There is no broken rule "${mutantName}"`, hint);
   }
   const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
   const seeds = parseSeeds(text);
@@ -110,7 +110,7 @@ function parseFuzzRun(args: Args): FuzzRun {
   return {
     profile,
     seeds,
-    broken,
+    mutantName,
     omit,
     threadCount: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
     rerunEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
@@ -118,12 +118,12 @@ function parseFuzzRun(args: Args): FuzzRun {
 }
 
 function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
-  const { profile, broken, omit } = fuzzRun;
+  const { profile, mutantName, omit } = fuzzRun;
   const { out } = context;
   const trace = (line: string): void => out.line(line);
   const options: RunOptions = {
     seed,
-    ...(broken === undefined ? {} : { broken }),
+    ...(mutantName === undefined ? {} : { mutantName }),
     ...(omit.size === 0 ? {} : { omit }),
   };
   const startedMs = performance.now();
@@ -155,7 +155,7 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
     profile: fuzzRun.profile,
     seeds: args.text('seeds') ?? '1..1000',
     jobs: fuzzRun.threadCount,
-    broken: fuzzRun.broken ?? null,
+    broken: fuzzRun.mutantName ?? null,
   };
   const file = args.text('results');
   if (file !== undefined) appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
@@ -176,7 +176,7 @@ async function runBatches(
   context: Context,
   onProgress: (totals: Totals) => void,
 ): Promise<{ readonly totals: Totals; readonly isStopped: boolean }> {
-  const { profile, broken, rerunEvery } = fuzzRun;
+  const { profile, mutantName, rerunEvery } = fuzzRun;
   const pool = await openPool<Batch, Totals>('seeds', {
     minThreads: fuzzRun.threadCount,
     maxThreads: fuzzRun.threadCount,
@@ -188,11 +188,11 @@ async function runBatches(
     state.isStopped = true;
     return pool.destroy();
   });
-  const isDone = (): boolean => state.isStopped || (broken !== undefined && state.totals.failures.length > 0);
+  const isDone = (): boolean => state.isStopped || (mutantName !== undefined && state.totals.failures.length > 0);
   const runWorker = async (): Promise<void> => {
     for (const seeds of batches) {
       if (isDone()) return;
-      const batch: Batch = { profile, seeds, broken, rerunEvery, stopsAtFailure: broken !== undefined };
+      const batch: Batch = { profile, seeds, mutantName, rerunEvery, stopsAtFailure: mutantName !== undefined };
       const batchTotals = await pool.run(batch);
       // The totals must be read after the wait, because other workers add to them in the meantime.
       state.totals = addTotals(state.totals, batchTotals);
@@ -215,8 +215,8 @@ async function runBatches(
  * Ctrl-C.
  */
 function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
-  const { profile, broken } = fuzzRun;
-  const options: RunOptions = { seed: seedFailure.seed, ...(broken === undefined ? {} : { broken }) };
+  const { profile, mutantName } = fuzzRun;
+  const options: RunOptions = { seed: seedFailure.seed, ...(mutantName === undefined ? {} : { mutantName }) };
   const shrinkResult = runsMax === 0 ? undefined : shrinkFailure(profile, options, seedFailure.failure, runsMax);
   for (const line of describeFailure(seedFailure, shrinkResult, fuzzRun)) context.out.line(line);
 }

@@ -9,7 +9,7 @@ import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/tim
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface RaftVariant {
   /** The name of the mutant that switches off a rule of Raft, if the run has one. */
-  readonly broken?: string | undefined;
+  readonly mutantName?: string | undefined;
   /** The extensions that are enabled. If this field is undefined, all extensions are enabled. */
   readonly extensions?: readonly string[] | undefined;
 }
@@ -51,7 +51,7 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
     });
     return isAccepted;
   };
-  const rules = RULE_MUTANTS.find(({ name }) => name === context.broken)?.rules ?? RULES;
+  const rules = RULE_MUTANTS.find(({ name }) => name === context.mutantName)?.rules ?? RULES;
   const hasLeaderStickiness = context.extensions?.includes('stickiness') ?? true;
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');

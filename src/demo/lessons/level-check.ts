@@ -55,11 +55,11 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 
 /** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */
 async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelCheckResult> {
-  const { broken, ...levelWithAllRules } = level;
+  const { mutantName, ...levelWithAllRules } = level;
   const { solution, lineNumbers } = level;
-  if (broken !== undefined)
+  if (mutantName !== undefined)
     yield checkUnsolved(
-      `With the rule on (without "${broken}"), the solution`,
+      `With the rule on (without "${mutantName}"), the solution`,
       await playLevel(levelWithAllRules, solution, executor),
     );
   for (const [i, text] of solution.entries()) {

@@ -103,14 +103,14 @@ export function parseLevel(source: string): Level {
       `The line "# ${missingHeader}${missingHeader === 'you' ? '' : ': …'}" is missing`,
     );
   const mutantNames = MUTANTS.map(({ name }) => name);
-  const [broken] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
+  const [mutantName] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
   const question = parseQuestion(getLines('question'), getLines('answer'));
   const extensions = getLines('extensions')
     .flatMap(splitList)
     .map((line) => parseWord(line, 'extension', EXTENSIONS));
   const level: Level = {
     ...parseCluster(at(getLines('cluster'), 0)),
-    ...(broken !== undefined && { broken }),
+    ...(mutantName !== undefined && { mutantName }),
     ...(hasFlagHeader('messages', 'one entry each') && { singleEntries: true }),
     ...(hasFlagHeader('no-op', 'off') && { omitsNoop: true }),
     ...(question !== undefined && { question }),

@@ -53,7 +53,7 @@ export async function findRuleEffect(
   commands: readonly TimedCommand[],
   executor: Executor,
 ): Promise<RuleEffect | undefined> {
-  const { broken: _, ...levelWithRuleOn } = level;
+  const { mutantName: _, ...levelWithRuleOn } = level;
   const { time } = executor;
   const violationAtMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
   const steps = listSteps(time.trace()).filter(({ atMs }) => atMs >= (commands[0]?.atMs ?? 0) && atMs <= violationAtMs);

@@ -96,10 +96,10 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   const [choice, setChoice] = useState({ sceneAndViolationKey, isShown: false });
   const shouldShow = choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : violation !== undefined;
   const isVisible = shouldShow && !isPlaying && trace.length > 0;
-  const broken = scene?.lesson.broken;
+  const mutantName = scene?.lesson.mutantName;
   const diagram = useMemo(
-    () => (isVisible ? buildDiagramContent(trace, violation, broken) : undefined),
-    [isVisible, trace, violation, broken],
+    () => (isVisible ? buildDiagramContent(trace, violation, mutantName) : undefined),
+    [isVisible, trace, violation, mutantName],
   );
   const setDiagramShown = (isShown: boolean): void => {
     if (isShown) player.setPlaying(false);

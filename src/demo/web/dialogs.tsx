@@ -88,7 +88,7 @@ function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
     <section key={title}>
       <h2>
         {title}
-        {levels.every(({ broken }) => broken !== undefined) && <small>one Raft rule disabled</small>}
+        {levels.every(({ mutantName }) => mutantName !== undefined) && <small>one Raft rule disabled</small>}
       </h2>
       {levels.map((level) => (
         <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
@@ -106,7 +106,7 @@ function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
 }
 
 function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNode {
-  const rule = lesson.broken === undefined ? undefined : describeRule(lesson.broken);
+  const rule = lesson.mutantName === undefined ? undefined : describeRule(lesson.mutantName);
   const texts = [
     violation && `**${violation.property} is violated.** ${violation.text}`,
     'The servers run the same code as a real Oxide-KV cluster. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',

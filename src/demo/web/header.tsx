@@ -9,9 +9,9 @@ import { Icon } from './glyphs.tsx';
 
 export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
-  const { broken, extensions = EXTENSIONS } = scene.lesson;
+  const { mutantName, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialogChange('safety');
-  const disabledRule = broken === undefined ? undefined : describeRule(broken);
+  const disabledRule = mutantName === undefined ? undefined : describeRule(mutantName);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
   const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (

@@ -179,7 +179,7 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
     const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.showNextHint()];
     return [play, hint, undo, reset, share];
   }
-  if (lesson.broken === undefined) return [nextButton, reset, share];
+  if (lesson.mutantName === undefined) return [nextButton, reset, share];
   return [['Replay with the rule on', () => player.replayWithRuleOn()], nextButton, reset, share];
 }
 

@@ -71,7 +71,7 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
   if (!isRunWithoutScene)
     return {
-      scene: sharedRun.broken === undefined ? restoreDisabledRule(scene) : scene,
+      scene: sharedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
       sharedPlaythrough: { commands, endMs },
     };
   const { extensions: _, ...freePlay } = FREE_PLAY;
@@ -85,8 +85,8 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
 
 /** Returns the same scene with all Raft rules enabled. */
 export function restoreDisabledRule(scene: Scene): Scene {
-  const { broken, ...lesson } = scene.lesson;
-  return broken === undefined ? scene : { ...scene, lesson, isRuleRestored: true };
+  const { mutantName, ...lesson } = scene.lesson;
+  return mutantName === undefined ? scene : { ...scene, lesson, isRuleRestored: true };
 }
 
 async function findScene(urlFragment: string): Promise<Scene> {

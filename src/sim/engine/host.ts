@@ -48,7 +48,7 @@ export interface SimNodeSettings {
   readonly reserveBytes: number;
   readonly storage: StorageChoice;
   /** The name of the mutant that this run uses, or undefined for a correct node. */
-  readonly broken: string | undefined;
+  readonly mutantName: string | undefined;
 }
 
 /** One event for one node. Times are on the node's own clock. */

@@ -136,7 +136,7 @@ export class SimNode {
       engine: plan.storage.kind,
       createDirectoryId: () => `n${plan.id}-${bootId}`,
     });
-    const { rules, safetyHooks } = this.#mutantRegistry(plan.broken);
+    const { rules, safetyHooks } = this.#mutantRegistry(plan.mutantName);
     const random = new Random(`${plan.seed}/${plan.id}/${bootId}`);
     const env = {
       fs: this.fs,

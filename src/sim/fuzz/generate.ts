@@ -148,9 +148,9 @@ const PLANNED_OPERATIONS_MIN = 100;
 const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Generates the plan of a run. Equal seeds give equal plans. */
-export function generateRunPlan(profile: NodeProfile, seed: number, broken: string | undefined): RunPlan {
+export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: string | undefined): RunPlan {
   if (profile === 'paper') {
-    const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
+    const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, mutantName);
     return { ...plan, node: { ...plan.node, raft: { ...plan.node.raft, ...WITHOUT_EXTENSIONS } } };
   }
   const seedName = `${profile}/${seed}`;
@@ -180,7 +180,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
       ...generateStorageSettings(profile, seedName),
       voters: Array.from({ length: size }, (_, i) => i + 1),
       seed: seedName,
-      broken,
+      mutantName,
     },
     electionMs,
     heartbeatMs,
@@ -224,7 +224,7 @@ function generateNodeSettings(
   profile: NodeProfile,
   random: Random,
   { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
-): Omit<RunPlan['node'], 'voters' | 'seed' | 'broken' | keyof StorageSettings> {
+): Omit<RunPlan['node'], 'voters' | 'seed' | 'mutantName' | keyof StorageSettings> {
   const leaseReads = random.chance(profile === 'lease' ? 0.9 : 0.15);
   return {
     raft: {

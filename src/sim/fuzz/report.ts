@@ -41,7 +41,7 @@ export interface RunOptions {
   /**
    * The name of a mutant, which is a variant of the code with one safety rule disabled. Lessons and mutation tests use mutants.
    */
-  readonly broken?: string;
+  readonly mutantName?: string;
   /**
    * The sequence numbers of the faults to omit. A failing run is shrunk by omitting faults. Each fault has its own random number
    * generator, so omitting one does not change the others.

@@ -15,7 +15,7 @@ export interface Batch {
   readonly profile: ProfileName;
   readonly seeds: SeedRange;
   /** The name of the mutant to run, or undefined for the correct code. */
-  readonly broken: string | undefined;
+  readonly mutantName: string | undefined;
   /** One in this many seeds runs twice, to check determinism. With 0, none does. */
   readonly rerunEvery: number;
   /** Whether the batch ends at the first failure. */
@@ -32,10 +32,10 @@ export function simulate(profile: ProfileName, options: RunOptions): RunResult {
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */
 export function runBatch(batch: Batch): Totals {
-  const { profile, seeds, broken, rerunEvery, stopsAtFailure } = batch;
+  const { profile, seeds, mutantName, rerunEvery, stopsAtFailure } = batch;
   let totals = EMPTY_TOTALS;
   for (let seed = seeds.from; seed <= seeds.to; seed++) {
-    const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
+    const options: RunOptions = mutantName === undefined ? { seed } : { seed, mutantName };
     const first = simulate(profile, options);
     const isRerun = rerunEvery > 0 && seed % rerunEvery === 0;
     const result = isRerun ? checkDeterminism(first, simulate(profile, options)) : first;

@@ -44,7 +44,7 @@ type StoppedNodeResult = Extract<HostResult, { readonly kind: 'down' }>;
 /** Returns the function that runs a seed of this profile. */
 export function createSeedRunner(profile: NodeProfile): RunSeed {
   return (options, mutantRegistry) => {
-    const plan = generateRunPlan(profile, options.seed, options.broken);
+    const plan = generateRunPlan(profile, options.seed, options.mutantName);
     const host = new InProcessHost({ seed: plan.node.seed, mutantRegistry });
     return new Simulation(profile, options, plan, host).run();
   };

@@ -62,7 +62,7 @@ export class HarnessCluster {
         engine: 'memory',
         runNumber: 1,
         timeoutOrder: [],
-        broken: undefined,
+        mutantName: undefined,
         quiesceAfterMs: QUIESCE_AFTER_MS,
       },
       host,

@@ -73,7 +73,7 @@ export interface RunSetup {
   /** The extensions that are switched on. Without any, the nodes follow the Raft paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
-  readonly broken?: string;
+  readonly mutantName?: string;
   /** If set, a leader sends one entry per message, so that users can deliver entries one by one. */
   readonly singleEntries?: true;
   /** If set, a new leader appends no no-op entry, as in the figures of the paper. */

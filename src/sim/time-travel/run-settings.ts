@@ -16,7 +16,7 @@ type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' 
 
 export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'isTraced'> {
   /** The name of the mutant that the nodes run. This field and the next three are described in `RunSetup`. */
-  readonly broken: string | undefined;
+  readonly mutantName: string | undefined;
   readonly singleEntries?: true | undefined;
   readonly omitsNoop?: true | undefined;
   readonly extensions?: RunSetup['extensions'];
@@ -129,7 +129,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     engine,
     runNumber,
     timeoutOrder,
-    broken,
+    mutantName,
     singleEntries,
     extensions = EXTENSIONS,
     quiesceAfterMs = 0,
@@ -161,7 +161,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       ...(isInstant ? TEST_SERVER_HISTORY_LIMITS : { historyRevisions: RETAINED_WRITES }),
       reserveBytes: 0,
       storage: { kind: engine },
-      broken,
+      mutantName,
     },
     getRaftOverrides: (id) => computeTimeoutRange(timeoutOrder, id),
     timing: isInstant ? INSTANT_TIMING : DEFAULT_TIMING,
@@ -172,13 +172,13 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
 
 type SelectableSettings = Pick<
   RunSettings,
-  'seed' | 'timeoutOrder' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'
+  'seed' | 'timeoutOrder' | 'mutantName' | 'singleEntries' | 'omitsNoop' | 'extensions'
 >;
 
 /** Copies only those settings that a lesson or a shared run may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, timeoutOrder = [], broken, singleEntries, omitsNoop, extensions } = source;
-  return { seed, timeoutOrder, broken, singleEntries, omitsNoop, extensions };
+  const { seed, timeoutOrder = [], mutantName, singleEntries, omitsNoop, extensions } = source;
+  return { seed, timeoutOrder, mutantName, singleEntries, omitsNoop, extensions };
 }

@@ -61,7 +61,7 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
     quiesceAfterMs: optional(natural()),
     actions: RECORDED_ACTIONS_SCHEMA,
     position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: shortText }),
-    broken: optional(shortText),
+    mutantName: optional(shortText),
     singleEntries: optional(presenceFlag),
     omitsNoop: optional(presenceFlag),
     extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),

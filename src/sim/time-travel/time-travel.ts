@@ -156,7 +156,7 @@ export class TimeTravel implements TimeControl {
     const { run, identity, nodes, mutantRegistry } = this.#options;
     if (!identity.isNew)
       throw new OxideError('bad_request', 'a new run needs an empty store, and this one started with existing data');
-    mutantRegistry?.(setup.broken);
+    mutantRegistry?.(setup.mutantName);
     const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
     identity.markUsed(ids.length);
     const settings = {

@@ -66,7 +66,7 @@ const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<RunSetup, 'seed' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
+    Pick<RunSetup, 'seed' | 'mutantName' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */
@@ -75,7 +75,7 @@ export interface VirtualClusterOptions
   readonly isTraced?: boolean | undefined;
   /**
    * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required if
-   * `broken` is set.
+   * `mutantName` is set.
    */
   readonly mutantRegistry?: MutantRegistry;
   /** If true, the nodes are not started until {@link VirtualCluster.playSharedRun} is called. Default false. */
@@ -128,9 +128,9 @@ export class VirtualCluster implements InteractiveCluster {
    * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
    */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
-    const { broken, mutantRegistry } = options;
+    const { mutantName, mutantRegistry } = options;
     // This lookup throws for an unknown mutant, which a shared run from another version may name.
-    mutantRegistry?.(broken);
+    mutantRegistry?.(mutantName);
     const data = await openData(options).catch((error: unknown) => {
       throw toStartError(error);
     });

@@ -11,8 +11,8 @@ test.each([
   [3, {}],
   // With this seed, a follower with a fast clock forgets its leader early.
   [158, { extensions: ['pre-vote'] }],
-  [1, { extensions: [], broken: 'commits-one-short' }],
-  [1, { extensions: [], broken: 'half-is-a-majority' }],
+  [1, { extensions: [], mutantName: 'commits-one-short' }],
+  [1, { extensions: [], mutantName: 'half-is-a-majority' }],
 ] as const)('the predictions come true for seed %i with %j', async (seed, context) => {
   // The run must have exercised more than three kinds of prediction.
   expect((await expectTruePredictions(seed, context)).size).toBeGreaterThan(3);

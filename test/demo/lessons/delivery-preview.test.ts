@@ -14,7 +14,7 @@ const OUTDATED_LOG_REASON =
 test.each([
   [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', OUTDATED_LOG_REASON],
   [
-    { broken: 'any-log-wins' },
+    { mutantName: 'any-log-wins' },
     LAGGING_LOG_SCRIPT,
     'On delivery, n3 will move to term 2 and grant its vote',
     `${OUTDATED_LOG_REASON}, but this rule is off`,

@@ -149,18 +149,18 @@ describe('the solution of a level', () => {
     async (level) => {
       await playLevel(level, level.solution, executor);
       const [trace, violation] = [executor.time.trace(), executor.time.violation()];
-      const story = buildDiagramContent(trace, violation, level.broken);
+      const story = buildDiagramContent(trace, violation, level.mutantName);
       expect(story.steps.length).toBeLessThanOrEqual(4);
       expectStoryMatchesTrace(story, trace);
       expectTimeOrder(story, trace);
       expectValidLayout(story, trace);
-      if (level.broken === undefined) return expect(story.property).toBeUndefined();
+      if (level.mutantName === undefined) return expect(story.property).toBeUndefined();
       expect(story.steps.at(-1)).toMatchObject({
         frameIndex: violation?.frameIndex,
         server: { id: violation?.servers[0] },
       });
       expect(story.steps.find(({ breaksRule }) => breaksRule)?.text).toMatch(
-        defined(RULE_VIOLATION_TEXTS[level.broken], level.broken),
+        defined(RULE_VIOLATION_TEXTS[level.mutantName], level.mutantName),
       );
       expect(story.deliveries.length).toBeGreaterThan(0);
     },

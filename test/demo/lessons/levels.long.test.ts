@@ -29,7 +29,7 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
       findingCount += 1;
       if (!hasPassed) problems.push(`${level.name}: ${text}`);
       // `checkLevel()` has just played the solution, so the executor still has its commands and need not play it again.
-      if (level.broken !== undefined && text.startsWith('The solution solves'))
+      if (level.mutantName !== undefined && text.startsWith('The solution solves'))
         ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
     }
   expect(problems).toEqual([]);

@@ -28,7 +28,9 @@ const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0
 
 test('the last level is the only one without a solution, and it disables no Raft rule', () => {
   const levelsWithoutSolution = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
-  expect(levelsWithoutSolution.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
+  expect(levelsWithoutSolution.map(({ name, mutantName }) => [name, mutantName])).toEqual([
+    ['try-to-break-it', undefined],
+  ]);
   expect(levelsWithoutSolution).toEqual(LEVELS.slice(-1));
 });
 
@@ -88,7 +90,7 @@ describe('parseLevel()', () => {
       seed: 1,
       timeoutOrder: [1, 2],
       singleEntries: true,
-      broken: 'any-log-wins',
+      mutantName: 'any-log-wins',
       text: 'Make two nodes lead.',
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],

@@ -11,7 +11,7 @@ import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 
-const LEVELS_WITH_DISABLED_RULE = LEVELS.filter(({ broken }) => broken !== undefined);
+const LEVELS_WITH_DISABLED_RULE = LEVELS.filter(({ mutantName }) => mutantName !== undefined);
 
 let executor: Executor;
 

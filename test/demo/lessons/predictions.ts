@@ -77,11 +77,11 @@ function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: 
  */
 export function expectTruePredictions(
   seed: number,
-  context: Pick<RunSetup, 'broken' | 'extensions'>,
+  context: Pick<RunSetup, 'mutantName' | 'extensions'>,
 ): Promise<ReadonlySet<RegExp>> {
   return withExecutor({ nodes: 5, seed, ...context }, async (executor) => {
     await runRandomCommands(executor, seed, 30);
-    if (context.broken === undefined) expect(executor.time.violation(), `seed ${seed}`).toBeUndefined();
+    if (context.mutantName === undefined) expect(executor.time.violation(), `seed ${seed}`).toBeUndefined();
     const trace = executor.time.trace();
     const checkedPatterns = new Set<RegExp>();
     for (let i = 1; i < trace.length; i++) {

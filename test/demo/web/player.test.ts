@@ -77,9 +77,9 @@ describe('a level', () => {
       expect(player.view.scene?.isRuleRestored).toBe(true);
       await player.reset();
       expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_DISABLED_RULE.broken);
+      expect(player.view.scene?.lesson.mutantName).toBe(LEVEL_WITH_DISABLED_RULE.mutantName);
       await player.open('free');
-      expect(player.view.scene?.lesson).not.toHaveProperty('broken');
+      expect(player.view.scene?.lesson).not.toHaveProperty('mutantName');
     },
   );
 });
@@ -166,7 +166,7 @@ describe('a shared link', () => {
     const action = { kind: 'command', text: 'run 20h' } as const;
     const actions = [{ position: run.position, action }];
     const longCommandRun = await encodeRun({ ...run, actions, position: { ...run.position, actionCount: 1 } });
-    const unknownRuleRun = await encodeRun({ ...run, broken: 'nothing' });
+    const unknownRuleRun = await encodeRun({ ...run, mutantName: 'nothing' });
     const links = [
       '__proto__',
       'level=',

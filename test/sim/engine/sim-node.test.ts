@@ -30,7 +30,7 @@ const PLAN: SimNodeSettings = {
   historyRevisions: 100_000,
   reserveBytes: 0,
   storage: { kind: 'memory' },
-  broken: undefined,
+  mutantName: undefined,
 };
 
 type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
@@ -263,7 +263,7 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   node.call({
     kind: 'start',
-    plan: { ...PLAN, voters: [1, 2, 3], broken: mutantName },
+    plan: { ...PLAN, voters: [1, 2, 3], mutantName },
     bootId: 1,
     nowMs: 0,
     clockRate: 1,

@@ -84,7 +84,7 @@ function createCluster(syncMs: number): {
       historyRevisions: 100,
       reserveBytes: 0,
       storage: { kind: 'memory' },
-      broken: undefined,
+      mutantName: undefined,
     },
     timing: {
       turnMs: 0.1,

@@ -17,7 +17,7 @@ async function startExecutor(mutantName?: string): Promise<Executor> {
     mutantRegistry,
     nodes: 5,
     seed: 3,
-    ...(mutantName === undefined ? {} : { broken: mutantName }),
+    ...(mutantName === undefined ? {} : { mutantName }),
   });
   const executor = new Executor(cluster);
   cleanups.push(

@@ -27,7 +27,7 @@ test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, wi
       extensions,
       nodes,
       initialMembers: nodes,
-      broken: undefined,
+      mutantName: undefined,
       cluster: 'test',
       runNumber: 1,
     };

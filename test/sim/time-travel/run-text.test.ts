@@ -118,7 +118,7 @@ describe('a run that is encoded as text', () => {
       nodes: 3,
       seed: 1,
       timeoutOrder: [1],
-      broken: 'log-without-sync',
+      mutantName: 'log-without-sync',
       singleEntries: true,
     } as const;
     await first.time.restart(setup);
@@ -138,11 +138,11 @@ describe('a run that is encoded as text', () => {
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
     // The next run has correct nodes again.
     await cluster.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1] });
-    expect(await decodeRun(await cluster.time.share())).not.toHaveProperty('broken');
+    expect(await decodeRun(await cluster.time.share())).not.toHaveProperty('mutantName');
   });
 
   test('is rejected if it names an unknown mutant', async () => {
-    const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
+    const run = await decodeRun(await encodeRun({ ...createRun(), mutantName: 'no-such-rule' }));
     const options = { ...run, mutantRegistry, isForReplay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });

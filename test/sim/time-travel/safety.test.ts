@@ -137,7 +137,7 @@ describe('a mutant with one Raft rule switched off', () => {
     markLongIfTitleMatches(/commits-one-short|trusts-one-peer|applies-retries-twice/),
     async (mutantName, property, nodes, script, causeMessageName) => {
       const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
-      await withExecutor({ ...setup, broken: mutantName }, async (executor) => {
+      await withExecutor({ ...setup, mutantName }, async (executor) => {
         await runCommands(executor, `${script}; run until violated ${property}`);
         const violation = defined(executor.time.violation(), 'violation');
         const trace = executor.time.trace();

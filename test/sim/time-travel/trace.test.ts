@@ -60,7 +60,7 @@ describe('a trace', () => {
 
   test.each([
     [{}, 'no-op x=1'],
-    [{ broken: 'log-without-sync' }, ''],
+    [{ mutantName: 'log-without-sync' }, ''],
   ])('shows what the disk of a crashed server really has, with %j', (mutantSetup, log) =>
     withExecutor({ ...PAPER_SETUP, ...mutantSetup }, async (executor) => {
       await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 30ms; power cut; wipe n3`);

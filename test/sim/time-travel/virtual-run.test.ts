@@ -28,7 +28,7 @@ function startRun(): VirtualRun {
       engine: 'memory',
       runNumber: 1,
       timeoutOrder: [],
-      broken: undefined,
+      mutantName: undefined,
     },
     host: createHost(),
     observer: {

@@ -40,7 +40,7 @@ export const runPaperCore: RunSeed = (options: RunOptions, mutants: MutantRegist
 
 /** Runs a plan, which may be generated from a seed or modified by the caller. */
 export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegistry): RunResult {
-  const cluster = new CoreCluster(plan, mutants(options.broken), options.trace);
+  const cluster = new CoreCluster(plan, mutants(options.mutantName), options.trace);
   const { time, paths, requests } = cluster;
   const faultSchedule = new FaultSchedule(time);
   faultSchedule.scheduleFaults(plan.faults, options.omit, ({ number, kind }) => {

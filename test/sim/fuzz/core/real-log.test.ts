@@ -198,8 +198,8 @@ describe('runLog()', () => {
     ['truncates-only-in-memory', 12],
     ['never-syncs', 1],
     ['directory-without-sync', 1],
-  ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (broken, firstSeed) => {
+  ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (mutantName, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
-    expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);
+    expect(seeds.some((seed) => runLog({ seed, mutantName }, mutantRegistry).failure !== undefined)).toBe(true);
   });
 });

@@ -68,7 +68,7 @@ describe('runCore()', () => {
 
   it('traces each event as a line', () => {
     const lines: string[] = [];
-    runCore({ seed: 3, broken: 'commits-one-short', trace: (line) => void lines.push(line) }, mutantRegistry);
+    runCore({ seed: 3, mutantName: 'commits-one-short', trace: (line) => void lines.push(line) }, mutantRegistry);
     expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
     expect(lines.every((line) => /^ *\d+\.\d{3} {2}\S/.test(line))).toBe(true);
   });
@@ -86,9 +86,9 @@ describe('the simulator finds injected bugs', () => {
     ['joint-counts-the-union', 'committed is durable'],
   ])(
     'the bug %s violates "%s"',
-    (broken, invariant) => {
+    (mutantName, invariant) => {
       for (let seed = 1; seed <= 60; seed++) {
-        const { failure } = runCore({ seed, broken }, mutantRegistry);
+        const { failure } = runCore({ seed, mutantName }, mutantRegistry);
         if (failure === undefined) continue;
         expect(failure.invariant, `seed ${seed}: ${failure.message}`).toBe(invariant);
         return;
