@@ -176,7 +176,7 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
   const options: TestServerOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
-    isStopped: isTimeStopped(args, context.env),
+    isTimeStopped: isTimeStopped(args, context.env),
     listen: expandAddress({ host, port, ...parseConnectionLimit(args), ...readServerTls(args) }).map((address, i) =>
       i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
     ),
@@ -188,7 +188,7 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
     const url = `${args.has('cert') ? 'https' : 'http'}://${client}`;
     out.line(`Ready for tests: etcdctl --endpoints ${client}${formatTlsFlags(args, '--cacert')} get greeting`);
     out.line(
-      `Data stay in memory, and time is ${options.isStopped ? 'stopped' : 'running'}. For the commands: curl -d help ${url}/do`,
+      `Data stay in memory, and time is ${options.isTimeStopped ? 'stopped' : 'running'}. For the commands: curl -d help ${url}/do`,
     );
   });
 }

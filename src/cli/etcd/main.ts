@@ -66,7 +66,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
     name: args.text('name') ?? 'default',
     advertisedUrls: readAdvertisedUrls(args),
     progressMs: readProgressIntervalMs(args),
-    isStopped: isTimeStopped(args, context.env),
+    isTimeStopped: isTimeStopped(args, context.env),
   };
   const log = createLogger(args, context);
   log('info', `Oxide-KV ${VERSION} stands in for etcd: data stay in memory, and are lost when it stops`);
@@ -74,7 +74,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
   for (const variable of unknownVariables) log('warn', `unrecognized environment variable ${variable}`);
   for (const warning of warnings) log('warn', warning);
   return await runTestServer(options, context, ({ addresses }) => {
-    log('info', `time is ${options.isStopped ? 'stopped' : 'running'}; POST "help" to /do for the commands`);
+    log('info', `time is ${options.isTimeStopped ? 'stopped' : 'running'}; POST "help" to /do for the commands`);
     // Fixtures wait for one of these messages, depending on the version of etcd that they were written for.
     for (const [i, address] of addresses.entries()) {
       log('info', `listening for client requests on ${address}`);

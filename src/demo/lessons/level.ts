@@ -111,7 +111,7 @@ export function parseLevel(source: string): Level {
   const level: Level = {
     ...parseCluster(at(getLines('cluster'), 0)),
     ...(mutantName !== undefined && { mutantName }),
-    ...(hasFlagHeader('messages', 'one entry each') && { singleEntries: true }),
+    ...(hasFlagHeader('messages', 'one entry each') && { oneEntryPerAppend: true }),
     ...(hasFlagHeader('no-op', 'off') && { omitsNoop: true }),
     ...(question !== undefined && { question }),
     name: createName(title),

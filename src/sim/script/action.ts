@@ -360,10 +360,10 @@ function formatChange(change: ClusterChange): string {
 export const TIME_COMMANDS: Readonly<Record<TimeAction, string>> = {
   run: 'run',
   stop: 'stop',
-  turn: 'step',
-  event: 'next',
-  turnBack: 'step back',
-  eventBack: 'back',
+  nextTurn: 'step',
+  nextEvent: 'next',
+  previousTurn: 'step back',
+  previousEvent: 'back',
   slower: 'slower',
   faster: 'faster',
 };

@@ -64,7 +64,7 @@ const RESET_STEP_BY_ACTION: Readonly<Record<Action['kind'], ResetStep | 'nothing
 interface InitialState {
   readonly nodes: number;
   readonly seed: number;
-  readonly isStopped: boolean;
+  readonly isTimeStopped: boolean;
 }
 
 export class TestExecutor implements TestServerContext {
@@ -87,7 +87,7 @@ export class TestExecutor implements TestServerContext {
     executor: () => this.#executor.close(),
     messages: () => this.#cluster.applyMessageAction('release', { links: [], kinds: [], selection: 'all' }),
     cluster: () => this.#restoreCluster(),
-    time: () => this.#cluster.time.control(this.#initialState.isStopped ? 'stop' : 'run'),
+    time: () => this.#cluster.time.control(this.#initialState.isTimeStopped ? 'stop' : 'run'),
   };
 
   constructor(cluster: VirtualCluster, initialState: InitialState) {

@@ -16,7 +16,7 @@ export interface TestServerOptions {
   /** The same seed and the same requests give the same run. */
   readonly seed: number;
   /** Whether time is stopped at the start and after each `reset`. By default it runs. */
-  readonly isStopped?: boolean | undefined;
+  readonly isTimeStopped?: boolean | undefined;
   /** Each address serves the whole cluster. Port 0 takes any free port. */
   readonly listen: readonly Pick<ServerSettings, 'host' | 'port' | 'tls' | 'probes' | 'connectionsPerAddress'>[];
   /** The client URLs in the member list. The default is the address that the requesting client connected to. */
@@ -57,7 +57,7 @@ export class TestServer {
     const testServer = new TestServer(cluster, options);
     try {
       await testServer.run('run until leader');
-      if (options.isStopped !== true) cluster.time.control('run');
+      if (options.isTimeStopped !== true) cluster.time.control('run');
       await testServer.#listen(options);
     } catch (error) {
       await testServer.stop();
@@ -68,7 +68,7 @@ export class TestServer {
 
   private constructor(cluster: VirtualCluster, options: TestServerOptions) {
     this.cluster = cluster;
-    this.#executor = new TestExecutor(cluster, { ...options, isStopped: options.isStopped === true });
+    this.#executor = new TestExecutor(cluster, { ...options, isTimeStopped: options.isTimeStopped === true });
   }
 
   /** Executes a script. If any line cannot be parsed, no line is executed. Never rejects. */

@@ -43,10 +43,18 @@ export type VirtualAction =
     };
 
 /**
- * The controls of virtual time. `turn` advances to the next turn (one iteration of a node's event loop) that changes something,
- * and `event` advances to the next important event. `turnBack` and `eventBack` show the previous such turn or event.
+ * The controls of virtual time. A turn is one iteration of a node's event loop. Steps skip the turns that change nothing, and the
+ * events that are not important.
  */
-export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
+export type TimeAction =
+  | 'run'
+  | 'stop'
+  | 'nextTurn'
+  | 'nextEvent'
+  | 'previousTurn'
+  | 'previousEvent'
+  | 'slower'
+  | 'faster';
 
 /**
  * Actions on individual messages. `hold` holds back matching messages, including later ones, until `release`. `duplicate`
@@ -75,7 +83,7 @@ export interface RunSetup {
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
   readonly mutantName?: string;
   /** If set, a leader sends one entry per message, so that users can deliver entries one by one. */
-  readonly singleEntries?: true;
+  readonly oneEntryPerAppend?: true;
   /** If set, a new leader appends no no-op entry, as in the figures of the paper. */
   readonly omitsNoop?: true;
 }

@@ -17,7 +17,7 @@ type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' 
 export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'isTraced'> {
   /** The name of the mutant that the nodes run. This field and the next three are described in `RunSetup`. */
   readonly mutantName: string | undefined;
-  readonly singleEntries?: true | undefined;
+  readonly oneEntryPerAppend?: true | undefined;
   readonly omitsNoop?: true | undefined;
   readonly extensions?: RunSetup['extensions'];
   readonly nodes: readonly number[];
@@ -130,7 +130,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     runNumber,
     timeoutOrder,
     mutantName,
-    singleEntries,
+    oneEntryPerAppend,
     extensions = EXTENSIONS,
     quiesceAfterMs = 0,
     isInstant = false,
@@ -151,7 +151,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
         checkQuorum: extensions.includes('check-quorum'),
         stickiness: extensions.includes('stickiness'),
         // A message always carries at least one entry, so a limit of one byte gives exactly one entry per message.
-        ...(singleEntries === true ? { appendBytesMax: 1 } : {}),
+        ...(oneEntryPerAppend === true ? { appendBytesMax: 1 } : {}),
       },
       cluster,
       requestTimeoutMs: 10_000,
@@ -172,13 +172,13 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
 
 type SelectableSettings = Pick<
   RunSettings,
-  'seed' | 'timeoutOrder' | 'mutantName' | 'singleEntries' | 'omitsNoop' | 'extensions'
+  'seed' | 'timeoutOrder' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions'
 >;
 
 /** Copies only those settings that a lesson or a shared run may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, timeoutOrder = [], mutantName, singleEntries, omitsNoop, extensions } = source;
-  return { seed, timeoutOrder, mutantName, singleEntries, omitsNoop, extensions };
+  const { seed, timeoutOrder = [], mutantName, oneEntryPerAppend, omitsNoop, extensions } = source;
+  return { seed, timeoutOrder, mutantName, oneEntryPerAppend, omitsNoop, extensions };
 }

@@ -62,7 +62,7 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
     actions: RECORDED_ACTIONS_SCHEMA,
     position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: shortText }),
     mutantName: optional(shortText),
-    singleEntries: optional(presenceFlag),
+    oneEntryPerAppend: optional(presenceFlag),
     omitsNoop: optional(presenceFlag),
     extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),
   }),

@@ -111,16 +111,16 @@ export class TimeTravel implements TimeControl {
     const { pastViews, clock, onChange } = this.#options;
     if (this.#isRewinding || this.#isPlayingSharedRun) return;
     switch (action) {
-      case 'turnBack':
-      case 'eventBack':
+      case 'previousTurn':
+      case 'previousEvent':
         this.#checkRunIsRecorded();
         clock.control('stop');
-        pastViews.stepBack(action === 'turnBack' ? 'turn' : 'event');
+        pastViews.stepBack(action === 'previousTurn' ? 'turn' : 'event');
         return onChange();
-      case 'turn':
-      case 'event':
+      case 'nextTurn':
+      case 'nextEvent':
         if (pastViews.shownView === undefined) return clock.control(action);
-        pastViews.stepForward(action);
+        pastViews.stepForward(action === 'nextTurn' ? 'turn' : 'event');
         return onChange();
       case 'run':
       case 'stop':

@@ -66,7 +66,7 @@ const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<RunSetup, 'seed' | 'mutantName' | 'singleEntries' | 'omitsNoop' | 'extensions'> {
+    Pick<RunSetup, 'seed' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */

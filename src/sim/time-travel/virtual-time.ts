@@ -225,16 +225,16 @@ export class VirtualTime implements Clock {
     while (this.#mode === stepMode) await yieldToEventLoop();
   }
 
-  control(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
+  control(action: Exclude<TimeAction, 'previousTurn' | 'previousEvent'>): void {
     switch (action) {
       case 'run':
       case 'stop':
         this.#mode = action === 'run' ? 'running' : 'stopped';
         this.#advancedToRealMs = performance.now();
         return this.#onChange(false);
-      case 'turn':
+      case 'nextTurn':
         return this.#beginStep('untilTurn');
-      case 'event':
+      case 'nextEvent':
         return this.#beginStep('untilEvent');
       case 'slower':
         this.#speedIndex = Math.max(0, this.#speedIndex - 1);

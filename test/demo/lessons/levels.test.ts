@@ -89,7 +89,7 @@ describe('parseLevel()', () => {
       nodes: 3,
       seed: 1,
       timeoutOrder: [1, 2],
-      singleEntries: true,
+      oneEntryPerAppend: true,
       mutantName: 'any-log-wins',
       text: 'Make two nodes lead.',
       goals: ['two leaders'],

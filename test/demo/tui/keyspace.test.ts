@@ -73,7 +73,7 @@ describe('the keyspace of a simulated cluster', () => {
     expect(await readRows(cluster)).toEqual(staleRows);
     await cluster.node(3).wipe();
     expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
-    do cluster.time.control('turnBack');
+    do cluster.time.control('previousTurn');
     while (cluster.view().atMs > healthyMs);
     expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
   });

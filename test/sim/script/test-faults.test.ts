@@ -20,7 +20,7 @@ beforeAll(async () => {
   store = await TestServer.start({
     nodes: 3,
     seed: 1,
-    isStopped: true,
+    isTimeStopped: true,
     listen: [{ host: '127.0.0.1', port: 0 }],
   });
   port = Number(at(store.addresses, 0).split(':')[1]);

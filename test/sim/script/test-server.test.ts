@@ -16,7 +16,7 @@ beforeEach(async () => {
   store = await TestServer.start({
     nodes: 3,
     seed: 1,
-    isStopped: true,
+    isTimeStopped: true,
     listen: [{ host: '127.0.0.1', port: 0 }],
   });
 });

@@ -16,7 +16,7 @@ const REQUIRE_LEADER_METADATA = { hasleader: 'true' };
 
 async function startStore(options: Partial<TestServerOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
-  const store = await TestServer.start({ nodes: 3, seed: 1, isStopped: true, listen, ...options });
+  const store = await TestServer.start({ nodes: 3, seed: 1, isTimeStopped: true, listen, ...options });
   const address = at(store.addresses, 0);
   const port = Number(address.split(':')[1]);
   const client = new GrpcClient(port);

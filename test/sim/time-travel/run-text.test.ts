@@ -105,21 +105,21 @@ describe('a run that is encoded as text', () => {
     const events: ClusterEvent[] = [];
     cluster.onEvent((event) => events.push(event));
     expect(events.map(({ text: eventText }) => eventText)).toEqual(expect.arrayContaining(['load on', 'crash n1']));
-    cluster.time.control('eventBack');
+    cluster.time.control('previousEvent');
     expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
-    cluster.time.control('event');
+    cluster.time.control('nextEvent');
     await executor.perform({ kind: 'undo' });
     expect(cluster.node(1).state).toBe('running');
   });
 
-  test('preserves the mutant, the `singleEntries` option and power cuts', async () => {
+  test('preserves the mutant, the `oneEntryPerAppend` option and power cuts', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry });
     const setup = {
       nodes: 3,
       seed: 1,
       timeoutOrder: [1],
       mutantName: 'log-without-sync',
-      singleEntries: true,
+      oneEntryPerAppend: true,
     } as const;
     await first.time.restart(setup);
     await runCommands(first, [
@@ -174,7 +174,7 @@ describe('a run that is encoded as text', () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry });
     await runCommands(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
-    while (first.view().atMs > atMs / 2) first.time.control('turnBack');
+    while (first.view().atMs > atMs / 2) first.time.control('previousTurn');
     const { cluster } = await replay(await decodeRun(await first.time.share()));
     expect(cluster.view().atMs).toBe(first.view().atMs);
     expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);

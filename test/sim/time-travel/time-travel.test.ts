@@ -73,7 +73,7 @@ describe('TimeTravel', () => {
     const { text } = await user.run('share');
     expect(await decodeRun(text)).toMatchObject(setup);
     // Stepping back never shows the previous run.
-    for (let i = 0; i < 9; i++) user.cluster.time.control('eventBack');
+    for (let i = 0; i < 9; i++) user.cluster.time.control('previousEvent');
     expect(user.cluster.view()).toMatchObject({ atMs: 0, nodes: { length: 4 } });
   });
 
@@ -127,8 +127,8 @@ describe('TimeTravel', () => {
     const { atMs } = cluster.view();
     await user.runAll('run until leader', 'run 300ms');
     const secondLeader = cluster.view().leader;
-    cluster.time.control('eventBack');
-    for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.control('turnBack');
+    cluster.time.control('previousEvent');
+    for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.control('previousTurn');
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
     // The ids 1, 2 and 3 add up to 6.
     const thirdNode = 6 - firstLeader - secondLeader;
@@ -138,7 +138,7 @@ describe('TimeTravel', () => {
     await user.run('run 1s');
     do {
       expect(cluster.view().leader).toBe(0);
-      cluster.time.control('turnBack');
+      cluster.time.control('previousTurn');
     } while (cluster.view().atMs > atMs);
     expect(cluster.view().atMs).toBe(atMs);
   });
@@ -150,7 +150,7 @@ describe('TimeTravel', () => {
     const visitedTimes: number[] = [];
     const electionEvent = user.events.filter(({ text }) => text.includes('⇒ leader')).at(-1);
     for (let steps = 0; steps < 20 && cluster.view().atMs !== electionEvent?.atMs; steps++) {
-      cluster.time.control('eventBack');
+      cluster.time.control('previousEvent');
       visitedTimes.push(cluster.view().atMs);
     }
     expect(visitedTimes.at(-1)).toBe(electionEvent?.atMs);

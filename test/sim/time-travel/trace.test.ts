@@ -130,7 +130,7 @@ describe('a trace', () => {
       await runCommands(executor, 'crash n1; run 1s; undo');
       expect(time.trace()).toEqual(earlierTrace);
 
-      for (let i = 0; i < 3; i++) time.control('turnBack');
+      for (let i = 0; i < 3; i++) time.control('previousTurn');
       const { atMs } = executor.cluster.view();
       expect(atMs).toBeLessThan(at(earlierTrace, earlierTrace.length - 1).atMs);
       await executor.perform({ kind: 'crash', node: 3 });

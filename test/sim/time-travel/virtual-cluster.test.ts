@@ -53,11 +53,11 @@ class User {
   async stepUntil(condition: () => boolean): Promise<void> {
     for (let steps = 0; !condition(); steps++) {
       expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
-      await this.step('event');
+      await this.step('nextEvent');
     }
   }
 
-  async step(action: 'event' | 'turn'): Promise<void> {
+  async step(action: 'nextEvent' | 'nextTurn'): Promise<void> {
     this.cluster.time.control(action);
     while (this.cluster.view().time?.isRunning === true) await waitForImmediate();
     await waitForImmediate();
@@ -90,7 +90,7 @@ async function runFailoverScenario(user: User): Promise<void> {
   expect(cluster.view().leader).not.toBe(firstLeader);
   await user.beginCommands(`restart n${firstLeader}`);
   await user.beginCommands(`isolate n${firstLeader}`);
-  await user.step('turn');
+  await user.step('nextTurn');
   await user.beginCommands('heal');
   await user.stepUntil(() => cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'));
   await user.beginCommands('add');
