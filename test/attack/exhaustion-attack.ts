@@ -73,7 +73,7 @@ class ExhaustionAttack {
         if (!(error instanceof PowerCut)) throw error;
       }
       this.#fs.intercept = undefined;
-      if (isPowerCut) this.#fs = this.#fs.crash(this.#random, this.#random.pick(['worst', 'any']));
+      if (isPowerCut) this.#fs = this.#fs.crash(this.#random, this.#random.pick(['loseAll', 'random']));
     }
   }
 

@@ -111,7 +111,7 @@ class FaultAttack {
         throw new Violation(`the scenario leaves ${fs.openFileCount} files open`);
       const allowedCandidates = oracle.allowedCandidates;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
-      const diskAtRestart = failingCallNumber % 2 === 0 ? fs.crash(new Random(failingCallNumber), 'worst') : fs;
+      const diskAtRestart = failingCallNumber % 2 === 0 ? fs.crash(new Random(failingCallNumber), 'loseAll') : fs;
       const contents = restartAndVerify(this.#scenario, diskAtRestart);
       const problem = checkContents(oracle, allowedCandidates, contents);
       if (problem !== undefined) throw new Violation(problem);

@@ -40,7 +40,7 @@ export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): v
  */
 export function restartAndVerify(scenario: Scenario, fs: CrashFileSystem): string {
   const contents = recoverOnce(scenario, fs, 'a restart');
-  const crashedFs = fs.crash(new Random(0), 'worst');
+  const crashedFs = fs.crash(new Random(0), 'loseAll');
   const secondContents = recoverOnce(scenario, crashedFs, 'a second restart, after a power cut,');
   if (secondContents !== contents)
     throw new Violation(`a power cut after a restart changes the contents: ${contents} to ${secondContents}`);

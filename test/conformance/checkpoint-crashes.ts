@@ -154,7 +154,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           while (store.engine.doBackgroundWork());
           if (hasNextCheckpoint) {
             saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
-            const next = open(fs.crash(new Random(n), 'worst'));
+            const next = open(fs.crash(new Random(n), 'loseAll'));
             expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(collectResults(next.engine)).toEqual(installed.readResults);
           } else checkRecovery(fs, { oldContents: installed, hasSucceeded: true, seed: `room/${n}` });
@@ -210,11 +210,11 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
       expect.fail(
         `${options.seed}: recovered an unexpected state (index ${String(contents.newest?.meta.index)}, ${contents.readResults.length} read results)`,
       );
-    const crashedAgainFs = crashedFs.crash(new Random(0), 'worst');
+    const crashedAgainFs = crashedFs.crash(new Random(0), 'loseAll');
     const store = open(crashedAgainFs);
     if (!isEqual(readContents(store), contents)) expect.fail(`${options.seed}: the recovered state was not durable`);
     saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
-    const next = open(crashedAgainFs.crash(new Random(0), 'worst'));
+    const next = open(crashedAgainFs.crash(new Random(0), 'loseAll'));
     expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
     if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(contents.readResults);
   }

@@ -41,7 +41,7 @@ const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc3
 export function describeCheckpointStore(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
-  const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
+  const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'loseAll'));
   /** Creates a store with some history and a checkpoint at index 5. */
   const createStoreWithCheckpoint = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
     const store = open(fs);

@@ -22,7 +22,7 @@ describe('BootIds', () => {
     expect(readBootIds(fs, 'data')).toEqual([]);
     for (const runId of [30, 20, 10]) {
       expect(new BootIds(fs, 'data', runId).all.at(-1)).toMatchObject({ progressCounter: 0, runId });
-      fs = fs.crash(new Random(runId), 'worst');
+      fs = fs.crash(new Random(runId), 'loseAll');
     }
     // A boot id is stored as the name of a file: life.BOOT_COUNT.PROGRESS_COUNTER.RUN_ID.
     expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
@@ -80,7 +80,7 @@ describe('BootIds', () => {
         } catch (error) {
           expect(error).toMatchObject({ name: 'PowerCut' });
         }
-        fs = fs.crash(random, 'any');
+        fs = fs.crash(random, 'random');
       }
     }
   });

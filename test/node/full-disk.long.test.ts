@@ -262,7 +262,7 @@ describe('Node without space to install a received snapshot', () => {
 
   test.each(BOTH_ENGINES)('loses nothing if the power fails while it waits for space (%j)', (storage) => {
     const network = createClusterWithBlockedInstall(storage);
-    network.cutPower(3, 'worst');
+    network.cutPower(3, 'loseAll');
     network.host(3).fs.intercept = undefined;
     expect(network.start(3)).toBe(true);
     writeKeys(network, 10);

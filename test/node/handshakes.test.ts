@@ -76,7 +76,7 @@ function getRejectReason(handshakes: Handshakes, from: number, hello: Hello): st
 
 /** Returns the disk after a power cut that loses everything unsynced. */
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 function createDurableDisk(): CrashFileSystem {

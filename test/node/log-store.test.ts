@@ -27,7 +27,7 @@ const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
 
 /** Returns the disk after a power cut that loses everything unsynced. */
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 /** Formats the entries `from` to `to` of a term as `formatLog()` does. */
@@ -207,7 +207,7 @@ describe('LogStore', () => {
           if (!(error instanceof PowerCut || error instanceof StorageError)) throw error;
         }
         fs.intercept = undefined;
-        const recovered = recover(fs.crash(new Random(call), 'best'));
+        const recovered = recover(fs.crash(new Random(call), 'keepAll'));
         const { commit } = recovered.hardState;
         expect(formatLog(recovered).slice(0, commit)).toEqual([...formatRange(1, 1, 5), ...formatRange(2, 6, commit)]);
         recoveredCommit = commit;

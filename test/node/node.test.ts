@@ -364,7 +364,7 @@ describe('a cluster whose leader has a disk failure', () => {
     network.host(failedNode).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
     expect(network.host(failedNode).runningNode.status().storage).toBe('failed');
-    network.cutPower(failedNode, 'worst');
+    network.cutPower(failedNode, 'loseAll');
     expect(network.start(failedNode)).toBe(true);
     const hasCaughtUp = (): boolean =>
       network.host(failedNode).runningNode.status().raft.applied ===

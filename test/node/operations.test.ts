@@ -186,7 +186,7 @@ describe.each(STORAGE_CHOICES)('operations and queries ($kind)', (storage) => {
   test('are recovered from checkpoint and log after all nodes crash', () => {
     const { network, leader } = startCluster({ storage, snapshotEntries: 10 });
     for (let i = 0; i < 60; i++) runOperation(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
-    for (const { id } of network.hosts) network.cutPower(id, 'worst');
+    for (const { id } of network.hosts) network.cutPower(id, 'loseAll');
     for (const { id } of network.hosts) network.start(id);
     network.runUntilElected();
     const status = network.leader?.runningNode.status();

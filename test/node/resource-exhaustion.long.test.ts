@@ -249,7 +249,7 @@ test('a node that joins while its disk is full still knows after a restart that 
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev: logStart, entries, commit: 0, round: 2 });
   expect(omitHellosAndAlarms(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
 
-  const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
+  const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'loseAll'), voters: [] });
   restartedNode.deliver(2, createHello(2));
   restartedNode.runTurns(10_000);
   restartedNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 3, term: 1 } });

@@ -36,7 +36,7 @@ function formatSealedJson(fields: Readonly<Record<string, unknown>>): string {
 }
 
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 describe('DataDirectory', () => {

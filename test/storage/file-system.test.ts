@@ -93,7 +93,7 @@ describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
 
 /** Returns the disk after a worst-case power cut, which keeps only durable data. */
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 /**
@@ -118,15 +118,15 @@ function readFileAfterPowerCut(seed: string): string {
 }
 
 describe('CrashFileSystem', () => {
-  test('a power cut loses unsynced data, file sizes and directory entries in the mode `worst`, and keeps them in the mode `best`', () => {
-    for (const mode of ['worst', 'best'] as const) {
+  test('a power cut loses unsynced data, file sizes and directory entries in the mode `loseAll`, and keeps them in the mode `keepAll`', () => {
+    for (const mode of ['loseAll', 'keepAll'] as const) {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
       expect(fs.hasPendingChanges).toBe(true);
       const recovered = fs.crash(new Random(0), mode);
-      expect(recovered.peekFile('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
-      expect(recovered.list('.')).toEqual(mode === 'worst' ? ['f'] : ['f', 'g']);
+      expect(recovered.peekFile('f')).toEqual(encodeUtf8(mode === 'loseAll' ? 'old' : 'newer'));
+      expect(recovered.list('.')).toEqual(mode === 'loseAll' ? ['f'] : ['f', 'g']);
       expect(recovered.hasPendingChanges).toBe(false);
     }
   });
@@ -187,7 +187,7 @@ describe('CrashFileSystem', () => {
     fs.intercept = failNthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
     expect(() => fs.list('.')).toThrow(PowerCut);
-    expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('NEW'));
+    expect(fs.crash(new Random(0), 'keepAll').peekFile('f')).toEqual(encodeUtf8('NEW'));
     expect(() => fs.exists('f')).toThrow(PowerCut);
   });
 
@@ -206,7 +206,7 @@ describe('CrashFileSystem', () => {
     expect(() => file.sync()).toThrow('Cannot sync "f": EIO: i/o error');
     file.sync();
     expect(fs.peekFile('f')).toEqual(encodeUtf8('NEW'));
-    expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('old'));
+    expect(fs.crash(new Random(0), 'keepAll').peekFile('f')).toEqual(encodeUtf8('old'));
   });
 
   test('a file that is extended with truncate() takes space only for the bytes written to it', () => {

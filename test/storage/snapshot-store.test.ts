@@ -49,7 +49,7 @@ function getSnapshotPath(index: number): string {
 }
 
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 describe('SnapshotStore', () => {

@@ -263,7 +263,7 @@ export class NodeNetwork {
   }
 
   /** Cuts the power of a node, which loses its memory and its unsynced writes. */
-  cutPower(id: NodeId, mode: CrashMode = 'any'): void {
+  cutPower(id: NodeId, mode: CrashMode = 'random'): void {
     this.#scheduler.cutPower(id, mode);
   }
 

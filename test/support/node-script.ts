@@ -97,7 +97,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       for (const node of this.#script.parseNodes(args)) this.#printNow(`n${node}: ${formatData(this.#getHost(node))}`);
     },
     files: ([node, directory = '']) => this.#printNow(...listFiles(this.#getHost(node), directory)),
-    'power-cut': ([node, mode = 'worst']) => this.#cluster.cutPower(parseId(node), parseCrashMode(mode)),
+    'power-cut': ([node, mode = 'loseAll']) => this.#cluster.cutPower(parseId(node), parseCrashMode(mode)),
     wipe: ([node]) => this.#cluster.wipe(parseId(node)),
     'back-up': ([node]) => this.#cluster.backUp(parseId(node)),
     restore: ([node]) => this.#cluster.restoreBackup(parseId(node)),
@@ -213,7 +213,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       if (value !== undefined) options[name] = value;
     }
     const network = new NodeNetwork(options);
-    network.crashMode = 'worst';
+    network.crashMode = 'loseAll';
     network.afterTurn = (host) => this.#afterTurn(host);
     this.network = network;
     this.#requests = new Map();
@@ -247,7 +247,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   #injectFault(args: Words): void {
     const node = parseId(args[0]);
     const fault = parseFault(args.slice(2));
-    this.#cluster.crashMode = parseCrashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
+    this.#cluster.crashMode = parseCrashMode(args.find((arg) => arg === 'keepAll' || arg === 'random') ?? 'loseAll');
     if (args[1] === 'all') {
       this.#getHost(node).fs.intercept = () => fault;
       return;

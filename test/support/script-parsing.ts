@@ -82,7 +82,7 @@ export function isCallKind(kind: string): kind is CallKind {
 
 /** Parses the mode that decides what a power cut keeps. */
 export function parseCrashMode(mode: string): CrashMode {
-  assert(mode === 'worst' || mode === 'best' || mode === 'any', `Unknown power cut mode: ${mode}`);
+  assert(mode === 'loseAll' || mode === 'keepAll' || mode === 'random', `Unknown power cut mode: ${mode}`);
   return mode;
 }
 

@@ -86,8 +86,8 @@ export interface DiskFault {
   readonly fault: Fault;
 }
 
-/** `worst`: all pending operations are lost. `best`: all are kept. `any`: each is kept or lost at random. */
-export type CrashMode = 'worst' | 'best' | 'any';
+/** What a power cut does to the pending operations. With `random`, each is kept or lost independently. */
+export type CrashMode = 'loseAll' | 'keepAll' | 'random';
 
 const ERRNO_TEXT = {
   EACCES: 'permission denied',
@@ -185,10 +185,10 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /** Cuts the power and returns the disk as it is found afterwards. This instance no longer works. */
-  crash(random: Random, mode: CrashMode = 'any'): CrashFileSystem {
+  crash(random: Random, mode: CrashMode = 'random'): CrashFileSystem {
     this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
-    const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.fraction();
+    const keepRatio = mode === 'loseAll' ? 0 : mode === 'keepAll' ? 1 : random.fraction();
     for (const changes of this.#pendingDirectoryChanges)
       if (random.chance(keepRatio)) makeDirectoryChangesDurable(changes);
     const survivors = new Map<DiskFile, DiskFile>();
@@ -397,7 +397,7 @@ export class CrashFileSystem implements FileSystem {
   ): DiskFile {
     const content = computeContentAfterPowerCut(inode, (change, survivingContent) => {
       if (random.chance(options.keepRatio)) applyChange(survivingContent, change);
-      else if (change.kind === 'write' && options.mode === 'any' && random.chance(0.5))
+      else if (change.kind === 'write' && options.mode === 'random' && random.chance(0.5))
         this.#applyTornWrite(survivingContent, change, random);
     });
     return createFileFromContent(content);

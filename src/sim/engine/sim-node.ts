@@ -46,7 +46,7 @@ export class SimNode {
   readonly #pendingRequestIds: Set<number> = new Set();
 
   /** How much unsynced data survives a power cut during a call. */
-  crashMode: CrashMode = 'any';
+  crashMode: CrashMode = 'random';
 
   /** @param disk must not be used by anything else while the node runs */
   constructor(disk: SimDisk, mutantRegistry: MutantRegistry) {

@@ -229,7 +229,7 @@ export class DiskFaults {
       scheduler.network.reset(id, other);
     }
     scheduler.setDiskFaults(id, HEALTHY_DISK);
-    scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
+    scheduler.cutPower(id, random.pick(['random', 'random', 'loseAll'] as const));
     supervisor.scheduleRestart(id);
     this.#schedule.after(plan.electionMs * (2 + 4 * random.fraction()), () => this.#replaceDisk(id, others));
   }

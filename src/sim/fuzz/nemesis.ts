@@ -92,7 +92,7 @@ export class Nemesis {
     this.schedule.after(random.fraction() * random.fraction() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
-      else this.diskFaults.cutPower(id, 'any');
+      else this.diskFaults.cutPower(id, 'random');
     });
   }
 
@@ -339,5 +339,5 @@ export class Nemesis {
 }
 
 function pickCrashMode(random: Random): CrashMode {
-  return random.chance(0.5) ? 'any' : random.chance(0.7) ? 'worst' : 'best';
+  return random.chance(0.5) ? 'random' : random.chance(0.7) ? 'loseAll' : 'keepAll';
 }

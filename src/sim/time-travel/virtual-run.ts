@@ -284,7 +284,7 @@ export class VirtualRun {
         return scheduler.crash(action.node);
       case 'cutPower':
         this.#pendingStarts.delete(action.node);
-        return scheduler.cutPower(action.node, 'worst');
+        return scheduler.cutPower(action.node, 'loseAll');
       case 'wipe':
         this.#pendingStarts.delete(action.node);
         return scheduler.wipe(action.node, false);

@@ -232,6 +232,6 @@ describe('a sync that reports success without writing', () => {
     fs.syncDirectory('');
     expect(fs.peekFile('a').length).toBe(3);
     expect(fs.hasPendingChanges).toBe(isSyncSkipped);
-    expect(fs.crash(new Random(1), 'worst').exists('a')).toBe(!isSyncSkipped);
+    expect(fs.crash(new Random(1), 'loseAll').exists('a')).toBe(!isSyncSkipped);
   });
 });

@@ -119,7 +119,7 @@ describe('SimNode', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     expectUp(driver.runTurn([createPutRequest('a', '1')]));
-    expect(driver.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({
+    expect(driver.call({ kind: 'cutPower', mode: 'loseAll' })).toMatchObject({
       kind: 'down',
       cause: 'requested',
     });

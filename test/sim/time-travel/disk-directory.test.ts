@@ -36,7 +36,7 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
 
 /** Returns the contents of the durable files as hex, by path. A file is durable if it would survive any power cut. */
 function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'worst');
+  const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'loseAll');
   const files: (readonly [string, string])[] = [];
   const walk = (path: string): void => {
     for (const name of crashedDisk.list(path)) {
@@ -91,7 +91,7 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
   for (let step = 0; step < 400; step++) {
     performRandomOperation(disk.fs, openFiles, random);
     if (random.int(0, 99) < 2) {
-      disk.execute({ kind: 'cutPower', mode: 'any' });
+      disk.execute({ kind: 'cutPower', mode: 'random' });
       openFiles = new Map();
     }
     expect(readRealFiles(path), `after step ${step}`).toEqual(readDurableFiles(disk.fs));

@@ -193,7 +193,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       } catch (error) {
         if (!(error instanceof PowerCut)) throw error;
       }
-      const mode = n % 3 === 0 ? 'worst' : n % 3 === 1 ? 'best' : 'any';
+      const mode = n % 3 === 0 ? 'loseAll' : n % 3 === 1 ? 'keepAll' : 'random';
       const contents = recoverCached(fs.crash(new Random(n), mode));
       const isNew = isSame(contents, faultFreeRun.contents);
       if (!isNew && (isDone || !isSame(contents, oldContents)))
@@ -244,7 +244,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
         expect(fs.openFileCount, `call ${n}`).toBe(0);
       }
       const contents = recoverCached(
-        random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
+        random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'loseAll' : 'random'),
       );
       const isNew = isSame(contents, faultFreeRun.contents);
       if (!isNew && !isSame(contents, oldContents)) expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
@@ -307,7 +307,7 @@ function runRandomOperations(seed: string): {
         store.close();
         expectFilesMatchManifest(fs);
         reopen(fs);
-      } else reopen(fs.crash(random, random.chance(0.2) ? 'worst' : 'any'));
+      } else reopen(fs.crash(random, random.chance(0.2) ? 'loseAll' : 'random'));
     } else if (choice === 9 && durable.index > 0 && random.chance(0.3)) {
       const disk = newDisk();
       const receiver = openStore(disk, randomOptions(random));

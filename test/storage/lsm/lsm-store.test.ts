@@ -121,7 +121,7 @@ describe('LsmStore', () => {
     const names = fs.list(DIRECTORY).filter((file) => /sst|state/.test(file));
     expect(names).toEqual(expect.arrayContaining([expect.stringContaining('sst'), expect.stringContaining('state')]));
     for (const name of names) {
-      const crashedFs = fs.crash(new Random(0), 'best');
+      const crashedFs = fs.crash(new Random(0), 'keepAll');
       crashedFs.remove(`${DIRECTORY}/${name}`);
       expect(() => openStore(crashedFs)).toThrow(`Cannot open "${DIRECTORY}/${name}": it is missing`);
     }
@@ -293,7 +293,7 @@ describe('back-pressure', () => {
     expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtCheckpoint);
+    expect(collectResults(openStore(fs.crash(new Random(0), 'loseAll')).engine)).toEqual(resultsAtCheckpoint);
   });
 
   test('if a put forces a flush and that flush fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -312,7 +312,7 @@ describe('back-pressure', () => {
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     saveCheckpoint(store, { index: 2, term: 1 });
     expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
-    expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(collectResults(model));
+    expect(collectResults(openStore(fs.crash(new Random(0), 'loseAll')).engine)).toEqual(collectResults(model));
   });
 
   test('puts must come in revision order, even across flushes and restarts', () => {

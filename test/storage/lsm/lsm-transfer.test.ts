@@ -284,7 +284,7 @@ describe('sending and receiving', () => {
         fs.intercept = undefined;
         expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? sender.engine : model));
         store.close();
-        const recovered = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
+        const recovered = collectResults(openStore(fs.crash(new Random(n), 'loseAll')).engine);
         if (isInstalled) expect(recovered).toEqual(collectResults(sender.engine));
         else expect([collectResults(model), collectResults(sender.engine)]).toContainEqual(recovered);
       }

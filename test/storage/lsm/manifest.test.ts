@@ -105,7 +105,7 @@ describe('Manifest', () => {
         manifest.append(createEdit(n));
         expect(manifest.state).toEqual(STATES[n]);
         manifest.close();
-        fs = fs.crash(new Random(n), 'worst');
+        fs = fs.crash(new Random(n), 'loseAll');
       }
       expect(readState(fs)).toEqual(STATES[6]);
     }
@@ -119,7 +119,7 @@ describe('Manifest', () => {
   });
 
   test('reopening changes nothing', () => {
-    for (const mode of ['best', 'worst', 'any'] as const) {
+    for (const mode of ['keepAll', 'loseAll', 'random'] as const) {
       const fs = writeManifest(4).crash(new Random(mode), mode);
       readState(fs);
       const filesBefore = readFiles(fs);
@@ -328,17 +328,17 @@ describe('Manifest with power cuts and disk errors', () => {
             fs.intercept = undefined;
             const random = new Random(`${n}/${seed}`);
             const isRestartWithoutPowerCut = seed === 2 && fault.kind !== 'powerCut';
-            const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
+            const mode = seed === 0 ? 'loseAll' : seed === 1 ? 'keepAll' : 'random';
             const recoveredFs = isRestartWithoutPowerCut ? fs : fs.crash(random, mode);
             const editCount = countEdits(recoveredFs);
             if (editCount !== durableCount && editCount !== durableCount + 1)
               expect.fail(`call ${n}, seed ${seed}: recovered ${editCount} edits, but ${durableCount} were durable`);
             // The recovered state must be durable, and must accept further edits.
-            const secondCrashDisk = recoveredFs.crash(random, 'worst');
+            const secondCrashDisk = recoveredFs.crash(random, 'loseAll');
             const editCounts = [
               countEdits(secondCrashDisk),
               appendUntilFault(secondCrashDisk, editBytesMax, editCount + 1),
-              countEdits(secondCrashDisk.crash(random, 'worst')),
+              countEdits(secondCrashDisk.crash(random, 'loseAll')),
             ];
             if (editCounts.join(' ') !== `${editCount} 6 6`)
               expect.fail(`call ${n}, seed ${seed}: edit counts ${editCounts.join(' ')}, expected ${editCount} 6 6`);
@@ -370,7 +370,7 @@ describe('Manifest with power cuts and disk errors', () => {
         manifest.append(createEdit(3));
         expect(fs.list(DIRECTORY)).toEqual([CURRENT_FILE_NAME, manifest.name]);
         manifest.close();
-        expect(readState(fs.crash(new Random(n), 'worst'))).toEqual(STATES[3]);
+        expect(readState(fs.crash(new Random(n), 'loseAll'))).toEqual(STATES[3]);
       }
     }
   });

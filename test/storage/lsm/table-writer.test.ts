@@ -48,7 +48,7 @@ describe('a table writer', () => {
     const meta = writeVersions(fs, versions);
     fs.syncDirectory('.');
     fs.syncDirectory('tables');
-    const crashedFs = fs.crash(new Random(1), 'worst');
+    const crashedFs = fs.crash(new Random(1), 'loseAll');
     expect(normalizeVersions(openTable(crashedFs, meta).scan())).toEqual(normalizeVersions(versions));
   });
 

@@ -34,7 +34,7 @@ function cutPowerAtEveryCall(
       } catch (error) {
         if (!(error instanceof PowerCut)) throw error;
       }
-      check(fs.crash(new Random(`${n}/${seed}`), seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any'), step);
+      check(fs.crash(new Random(`${n}/${seed}`), seed === 0 ? 'loseAll' : seed === 1 ? 'keepAll' : 'random'), step);
     }
     if (isDone) return n - 1;
   }
@@ -48,7 +48,7 @@ function createLogWithTwoRecords(): CrashFileSystem {
   wal.sync();
   appendText(wal, 'b');
   wal.sync();
-  return fs.crash(new Random(0), 'best');
+  return fs.crash(new Random(0), 'keepAll');
 }
 
 /** Creates a log with five segments of one record each. */
@@ -61,7 +61,7 @@ function createLogWithFiveSegments(): CrashFileSystem {
   }
   appendText(wal, '5');
   wal.sync();
-  return fs.crash(new Random(0), 'best');
+  return fs.crash(new Random(0), 'keepAll');
 }
 
 describe('Wal, power cut at every call', () => {

@@ -36,7 +36,7 @@ export function recoverTexts(fs: FileSystem): readonly string[] {
 
 /** Returns the disk after a worst-case power cut, which keeps only durable data. */
 export function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'worst');
+  return fs.crash(new Random(0), 'loseAll');
 }
 
 /** Creates a disk with a durable segment file for each given name and its bytes. */

@@ -493,7 +493,7 @@ describe('Wal and a failing disk', () => {
       fs.intercept = undefined;
       appendText(wal, 'b');
       wal.sync();
-      expect(recoverTexts(fs.crash(new Random(1), 'best'))).toEqual(['a', 'b']);
+      expect(recoverTexts(fs.crash(new Random(1), 'keepAll'))).toEqual(['a', 'b']);
     },
   );
 

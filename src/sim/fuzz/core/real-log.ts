@@ -146,7 +146,7 @@ export class RealLog {
   #restart(): void {
     const { random } = this.#options;
     const { capacityBytes } = this.#fs;
-    this.#fs = this.#fs.crash(random, random.pick(['any', 'any', 'worst', 'best']));
+    this.#fs = this.#fs.crash(random, random.pick(['random', 'random', 'loseAll', 'keepAll']));
     this.#fs.capacityBytes = capacityBytes;
     try {
       ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
