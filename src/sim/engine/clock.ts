@@ -7,11 +7,11 @@ import type { Random } from '../../lib/random.ts';
 /**
  * Returns how far a clock's rate may deviate from 1 if the rates of any two clocks may differ by at most the fraction `drift`.
  */
-export function computeClockSpread(drift: number): number {
+export function computeClockDriftMax(drift: number): number {
   return (0.9999 * drift) / (2 - drift);
 }
 
-/** Returns a random clock rate within `spread` of 1. Half of the time it is one of the two extremes. */
-export function generateClockRate(random: Random, spread: number): number {
-  return 1 + spread * (random.chance(0.5) ? random.pick([-1, 1]) : 2 * random.fraction() - 1);
+/** Returns a random clock rate within `driftMax` of 1. Half of the time it is one of the two extremes. */
+export function generateClockRate(random: Random, driftMax: number): number {
+  return 1 + driftMax * (random.chance(0.5) ? random.pick([-1, 1]) : 2 * random.fraction() - 1);
 }

@@ -31,7 +31,7 @@ export interface SimNodeSettings {
   readonly raft: Partial<RaftConfig>;
   /** Name of the cluster, which nodes compare in their handshake. */
   readonly cluster: string;
-  /** See `NodeOptions.shouldElectAtOnce`. */
+  /** See `NodeOptions.shouldCampaignOnBootstrap`. */
   readonly shouldCampaignOnBootstrap?: boolean;
   /** See `NodeOptions.soleVoterWaitMs`. */
   readonly soleVoterWaitMs?: number;

@@ -74,7 +74,7 @@ export class ScheduledNode {
   queuedTurnMs: number = Infinity;
   /** The sequence number of the queued turn. Turn events with an older number are ignored. */
   turnSeq = 0;
-  frames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
+  inboxFrames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
   requests: QueuedRequest[] = [];
   readonly newlyConnectedPeers: Set<NodeId> = new Set();
   /** The ids of the requests to which the node has not responded yet. */
@@ -102,7 +102,10 @@ export class ScheduledNode {
 
   get hasInput(): boolean {
     return (
-      this.frames.length > 0 || this.requests.length > 0 || this.newlyConnectedPeers.size > 0 || this.firesElectionTimer
+      this.inboxFrames.length > 0 ||
+      this.requests.length > 0 ||
+      this.newlyConnectedPeers.size > 0 ||
+      this.firesElectionTimer
     );
   }
 
@@ -111,10 +114,10 @@ export class ScheduledNode {
     const turnInput = {
       nowMs: this.clock.read(atMs),
       connectedPeers: [...this.newlyConnectedPeers],
-      frames: this.frames,
+      frames: this.inboxFrames,
     };
     this.newlyConnectedPeers.clear();
-    this.frames = [];
+    this.inboxFrames = [];
     return turnInput;
   }
 
@@ -135,7 +138,7 @@ export class ScheduledNode {
     this.timerMs = Infinity;
     this.queuedTurnMs = Infinity;
     this.turnSeq += 1;
-    this.frames = [];
+    this.inboxFrames = [];
     this.requests = [];
     this.newlyConnectedPeers.clear();
     this.pendingRequestIds.clear();

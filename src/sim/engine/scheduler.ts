@@ -378,7 +378,7 @@ export class Scheduler {
   deliver(from: NodeId, to: NodeId, envelopes: readonly Envelope[]): void {
     const node = this.node(to);
     if (!node.isUp || envelopes.length === 0) return;
-    node.frames.push({
+    node.inboxFrames.push({
       from,
       bytes: encodeFrameMessages(envelopes.map((envelope) => ({ from, to, envelope }))),
     });
@@ -433,7 +433,7 @@ export class Scheduler {
     if (!isDelivered || bytes.length === 0 || !node.isUp) return;
     this.#countEvent(1, from * 256 + to);
     this.#trace?.(formatTraceLine(this.nowMs, `n${from}→n${to}`, formatFrame(bytes)));
-    node.frames.push({ from, bytes });
+    node.inboxFrames.push({ from, bytes });
     this.#scheduleTurn(node);
   }
 

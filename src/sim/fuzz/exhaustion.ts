@@ -30,10 +30,10 @@ const READ_REQUEST: Request = { kind: 'query', query: { kind: 'get', key: KEY } 
 export function checkResourceExhaustion(run: RunState): void {
   const { plan } = run;
   // The word "shortage" is part of the seed. Changing it would change the run of every known seed.
-  const random = new Random(`${plan.node.seed}/shortage`);
+  const random = new Random(`${plan.nodeSettings.seed}/shortage`);
   checkExhaustion(run, random, {
     description: 'fill all disks at once',
-    getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
+    getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.nodeSettings.reserveBytes - 1) }),
     mustKeepLeader: true,
   });
   // The leader may change while file descriptors are exhausted, because a node can keep writing until it needs a new file, and

@@ -21,7 +21,7 @@ interface ExpiringKey {
 
 interface ExpiringKeysOptions extends Pick<WorkloadOptions, 'nowMs' | 'send'> {
   /** How much faster than real time the clock of a node may run: 0.1 for 10 %. */
-  readonly clockSpread: number;
+  readonly clockDriftMax: number;
 }
 
 type ResponseCallback = Parameters<WorkloadOptions['send']>[2];
@@ -74,7 +74,7 @@ export class ExpiringKeys {
       if (response.result.kind !== 'put') return;
       expiringKey.earliestExpiryMs = Math.max(
         expiringKey.earliestExpiryMs,
-        sentMs + expiringKey.ttlMs / (1 + this.#options.clockSpread),
+        sentMs + expiringKey.ttlMs / (1 + this.#options.clockDriftMax),
       );
       if (!isRenewal && this.#keys.push(expiringKey) > TRACKED_KEYS_MAX) this.#keys.shift();
     };

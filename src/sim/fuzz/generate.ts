@@ -7,7 +7,7 @@ import { Random } from '../../lib/random.ts';
 import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
-import { computeClockSpread } from '../engine/clock.ts';
+import { computeClockDriftMax } from '../engine/clock.ts';
 import type { PlannedFault } from './fault-schedule.ts';
 import type { SimNodeSettings } from '../engine/host.ts';
 import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
@@ -54,10 +54,12 @@ export const FAULT_KINDS = [
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
 export interface RunPlan {
-  /** All nodes: the initial voters (`node.voters`) and the spare nodes that may be added later. */
+  /** All nodes: the initial voters (`nodeSettings.voters`) and the spare nodes that may be added later. */
   readonly nodes: readonly NodeId[];
   /** The settings that all nodes share. */
-  readonly node: Omit<SimNodeSettings, 'id'> & { readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'> };
+  readonly nodeSettings: Omit<SimNodeSettings, 'id'> & {
+    readonly raft: Pick<RaftConfig, 'leaseDrift' | 'storageStallMs'>;
+  };
   readonly electionMs: number;
   readonly heartbeatMs: number;
   /** The `RaftConfig.timeoutOffset` of each node. */
@@ -65,7 +67,7 @@ export interface RunPlan {
   /**
    * The largest deviation of a clock's rate from real time, such as 0.1 for 10 %. Leader leases must tolerate this much drift.
    */
-  readonly clockSpread: number;
+  readonly clockDriftMax: number;
   readonly timing: NodeTiming;
   /** The link quality outside the fault phase (`healthyLinks`) and during it (`faultyLinks`). */
   readonly healthyLinks: LinkQuality;
@@ -151,7 +153,10 @@ const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: string | undefined): RunPlan {
   if (profile === 'paper') {
     const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, mutantName);
-    return { ...plan, node: { ...plan.node, raft: { ...plan.node.raft, ...WITHOUT_EXTENSIONS } } };
+    return {
+      ...plan,
+      nodeSettings: { ...plan.nodeSettings, raft: { ...plan.nodeSettings.raft, ...WITHOUT_EXTENSIONS } },
+    };
   }
   const seedName = `${profile}/${seed}`;
   const random = new Random(`${seedName}/plan`);
@@ -175,7 +180,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
   const hasWarmUp = random.chance(0.7);
   return {
     nodes: Array.from({ length: size + spareCount }, (_, i) => i + 1),
-    node: {
+    nodeSettings: {
       ...nodeSettings,
       ...generateStorageSettings(profile, seedName),
       voters: Array.from({ length: size }, (_, i) => i + 1),
@@ -186,7 +191,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     heartbeatMs,
     // The word "priorities" is part of the seed. Changing it would change the run of every known seed.
     timeoutOffsets: generateTimeoutOffsets(new Random(`${seedName}/priorities`), size + spareCount),
-    clockSpread: computeClockSpread(nodeSettings.raft.leaseDrift),
+    clockDriftMax: computeClockDriftMax(nodeSettings.raft.leaseDrift),
     timing: {
       turnMs: 0.02 + random.fraction() * 0.1,
       turnJitterMs: random.pick([0.1, 0.5, 2]),
@@ -224,7 +229,7 @@ function generateNodeSettings(
   profile: NodeProfile,
   random: Random,
   { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
-): Omit<RunPlan['node'], 'voters' | 'seed' | 'mutantName' | keyof StorageSettings> {
+): Omit<RunPlan['nodeSettings'], 'voters' | 'seed' | 'mutantName' | keyof StorageSettings> {
   const leaseReads = random.chance(profile === 'lease' ? 0.9 : 0.15);
   return {
     raft: {

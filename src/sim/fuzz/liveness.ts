@@ -34,9 +34,9 @@ const CATCH_UP_MS = 30_000;
 
 /** Ends the faults of a run and checks its recovery. Throws if an invariant is violated. */
 export function checkRecovery(run: RunState): void {
-  const random = new Random(`${run.plan.node.seed}/recovery`);
+  const random = new Random(`${run.plan.nodeSettings.seed}/recovery`);
   run.supervisor.pauseRestarts();
-  if (run.plan.nodes.length > run.plan.node.voters.length) finishMemberChanges(run);
+  if (run.plan.nodes.length > run.plan.nodeSettings.voters.length) finishMemberChanges(run);
   const availableNodes = healMajority(run, pickMajority(run, random), random);
   awaitElection(run, availableNodes);
   run.traffic.reset(run.scheduler.nowMs);
@@ -68,7 +68,7 @@ function finishMemberChanges(run: RunState): void {
   }
   scheduler.run(
     scheduler.nowMs +
-      2 * plan.node.requestTimeoutMs +
+      2 * plan.nodeSettings.requestTimeoutMs +
       ELECTION_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs +
       IN_FLIGHT_MS_MAX,
   );
@@ -118,7 +118,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive prevents the majority from making progress (Raft
       // thesis §6.2, §9.6). In such runs, the node is fully isolated instead.
-      const fault = picked === 'cannot receive' && plan.node.raft.preVote === false ? 'isolated' : picked;
+      const fault = picked === 'cannot receive' && plan.nodeSettings.raft.preVote === false ? 'isolated' : picked;
       injectFault(run, id, fault, random);
       if (fault === 'slow') slowIds.push(id);
       faults.push(`n${id} ${fault}`);

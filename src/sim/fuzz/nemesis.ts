@@ -55,7 +55,7 @@ export class Nemesis {
     const { plan, scheduler } = this.#target;
     this.schedule.scheduleFaults(plan.faults, omit, ({ number, kind }) => {
       // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
-      const random = new Random(`${plan.node.seed}/disturbance/${number}`);
+      const random = new Random(`${plan.nodeSettings.seed}/disturbance/${number}`);
       const text = this.#injectors[kind](this.#pickNode(random), random);
       if (text !== undefined) scheduler.annotate(text);
       return text;
@@ -233,7 +233,7 @@ export class Nemesis {
         return `pause n${id} ${isWithinTurn ? 'within a turn ' : ''}for ${Math.round(durationMs)} ms`;
       },
       drift: (id, random) => {
-        const rate = generateClockRate(random, plan.clockSpread);
+        const rate = generateClockRate(random, plan.clockDriftMax);
         scheduler.node(id).clock.setRate(rate, scheduler.nowMs);
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },

@@ -45,7 +45,7 @@ type StoppedNodeResult = Extract<HostResult, { readonly kind: 'down' }>;
 export function createSeedRunner(profile: NodeProfile): RunSeed {
   return (options, mutantRegistry) => {
     const plan = generateRunPlan(profile, options.seed, options.mutantName);
-    const host = new InProcessHost({ seed: plan.node.seed, mutantRegistry });
+    const host = new InProcessHost({ seed: plan.nodeSettings.seed, mutantRegistry });
     return new Simulation(profile, options, plan, host).run();
   };
 }
@@ -81,18 +81,18 @@ class Simulation implements RunState, SchedulerObserver {
     this.options = options;
     this.plan = plan;
     this.#servingNodes = plan.nodes;
-    this.#invariants = new InvariantChecker({ voters: plan.node.voters });
-    this.#leadership = new LeaderChecker({ storageStallMs: plan.node.raft.storageStallMs });
+    this.#invariants = new InvariantChecker({ voters: plan.nodeSettings.voters });
+    this.#leadership = new LeaderChecker({ storageStallMs: plan.nodeSettings.raft.storageStallMs });
     this.traffic = new TrafficMeter({ memberCount: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
-    const { node, healthyLinks: quality, electionMs } = plan;
-    const { seed } = node;
+    const { nodeSettings, healthyLinks: quality, electionMs } = plan;
+    const { seed } = nodeSettings;
     const getRaftOverrides = (id: NodeId): SimNodeSettings['raft'] => ({
       timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
     });
     const scheduler = new Scheduler({
       ...plan,
       ...options,
-      plan: node,
+      plan: nodeSettings,
       getRaftOverrides,
       quality,
       host,
@@ -182,7 +182,7 @@ class Simulation implements RunState, SchedulerObserver {
 
   /** Whether the node is currently a member. Clients send requests only to members. */
   #isMember(id: NodeId): boolean {
-    if (this.plan.nodes.length === this.plan.node.voters.length) return true;
+    if (this.plan.nodes.length === this.plan.nodeSettings.voters.length) return true;
     const { config } = this.scheduler;
     return config === undefined || listMembers(config).includes(id);
   }
@@ -244,7 +244,7 @@ class Simulation implements RunState, SchedulerObserver {
     for (const [i, id] of plan.nodes.entries()) this.supervisor.startAfter(id, i);
     if (!plan.hasWarmUp) return;
     const untilMs = 40 * plan.electionMs + 1000;
-    const initialMembers = plan.node.voters.map((id) => scheduler.node(id));
+    const initialMembers = plan.nodeSettings.voters.map((id) => scheduler.node(id));
     const isReady = (): boolean => initialMembers.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
     if (!scheduler.run(untilMs, isReady))
       fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);

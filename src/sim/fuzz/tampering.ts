@@ -25,9 +25,9 @@ const STEP_LIMIT_IN_TIMEOUTS = 20;
 /** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
 export function checkTampering(run: RunState): void {
   const { plan, scheduler, nemesis, intactNodes } = run;
-  const random = new Random(`${plan.node.seed}/tampering`);
+  const random = new Random(`${plan.nodeSettings.seed}/tampering`);
   const isUndamaged = nemesis.diskFaults.damagedNodes.size === 0 && intactNodes.length === plan.nodes.length;
-  if (!isUndamaged || plan.node.voters.length < 3 || random.chance(0.5)) return;
+  if (!isUndamaged || plan.nodeSettings.voters.length < 3 || random.chance(0.5)) return;
   run.supervisor.pauseRestarts();
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);
   const id = random.pick(followers);
@@ -61,7 +61,7 @@ export function corruptDeposedLeader(run: RunState): void {
   performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
   scheduler.annotate(
-    nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no corruption',
+    nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.nodeSettings.seed}/tampering`)) ?? 'no corruption',
   );
   scheduler.start(id);
   // The node does not know how many entries it has lost, so it abstains from elections until the next term. It must still catch
@@ -147,7 +147,7 @@ function performWrites({ scheduler, plan }: RunState): void {
     });
   };
   sendNextWrite();
-  const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
+  const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 2 * plan.nodeSettings.requestTimeoutMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => successCount === WRITE_COUNT))
     fail('liveness', `only ${successCount} of ${WRITE_COUNT} writes succeeded in ${withinMs} ms`);
 }

@@ -163,7 +163,7 @@ export class FaultInjector {
   #injectNodeFaults(random: Random): void {
     const gapMs = NODE_FAULT_GAP_MS * random.pick([0.25, 1, 1, 4]);
     const scheduleNextFault = (faultNumber: number, minDelayMs: number): void =>
-      this.#firstCluster.setAlarm(minDelayMs - Math.log(1 - random.fraction()) * gapMs, () => {
+      this.#firstCluster.setExternalTimer(minDelayMs - Math.log(1 - random.fraction()) * gapMs, () => {
         if (this.#hasEnded) return;
         const faultRandom = this.#createRandom(`node.${faultNumber}`);
         const nodes = this.#firstCluster.clusters.flatMap((cluster) => cluster.nodes);
@@ -191,7 +191,7 @@ export class FaultInjector {
       if (this.#endCallbacks.delete(endFault)) target[endMethod]();
     };
     this.#endCallbacks.add(endFault);
-    this.#firstCluster.setAlarm(Math.round(durationMs), endFault);
+    this.#firstCluster.setExternalTimer(Math.round(durationMs), endFault);
   }
 }
 

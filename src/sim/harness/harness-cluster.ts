@@ -103,7 +103,7 @@ export class HarnessCluster {
   }
 
   /** Calls `callback` after `ms`, before all other events at that virtual time. */
-  setAlarm(ms: number, callback: () => void): void {
+  setExternalTimer(ms: number, callback: () => void): void {
     this.scheduler.setExternalTimer(ms, callback);
   }
 
@@ -116,7 +116,7 @@ export class HarnessCluster {
     const { nextMs } = scheduler;
     if (nextMs >= this.#nextEventMs) return;
     this.#nextEventMs = nextMs;
-    firstCluster.setAlarm(nextMs - this.time.nowMs(), () => {
+    firstCluster.setExternalTimer(nextMs - this.time.nowMs(), () => {
       if (this.#nextEventMs !== nextMs) return;
       this.#nextEventMs = Infinity;
       // Only one event runs, so that clients can handle their resolved promises before the next event.

@@ -188,7 +188,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#deferredCallbacks = [];
     for (const { run, isTimer } of callbacks)
-      this.firstCluster.setAlarm(0, () => this.#resume(run, { isStep: false, isTimer }));
+      this.firstCluster.setExternalTimer(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
 
   /** Disconnects the process from the store. */
@@ -236,7 +236,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       run();
     };
     const scheduleFire = (): void =>
-      this.firstCluster.setAlarm(ms, () => {
+      this.firstCluster.setExternalTimer(ms, () => {
         if (ms >= 1) this.#clockReadCount = 0;
         if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });

@@ -51,7 +51,7 @@ export class SupervisedProcess implements FaultTarget {
     if (!this.restarts) return this.#markDone();
     const process = this.#process;
     this.#exitedProcess = process;
-    process.firstCluster.setAlarm(RESTART_DELAY_MS, () => {
+    process.firstCluster.setExternalTimer(RESTART_DELAY_MS, () => {
       if (this.#exitedProcess === process) this.restart();
     });
   }

@@ -135,7 +135,7 @@ export class TraceRecorder {
       // The arrival of a message in the receiver's inbox gets no frame of its own, because the receiver processes it in the next
       // step. The loss of a message does get a frame.
       const isArrival =
-        cause !== 'action' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
+        cause !== 'action' && nodes.some((node) => node.inboxFrames.length > 0 && node.pausedUntilMs <= nowMs);
       const changedMessages = pending.filter((each) => !lastFrame.pending.includes(each));
       if (changedMessages.every(({ status }) => isArrival && status !== 'lost')) return;
     }

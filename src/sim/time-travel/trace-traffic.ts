@@ -62,8 +62,8 @@ export class MessageTracer {
       );
       return message.id;
     };
-    const inboxMessages = nodes.flatMap(({ id, frames }) =>
-      frames.flatMap((frame) => decodeFrameMessages({ ...frame, to: id })),
+    const inboxMessages = nodes.flatMap(({ id, inboxFrames }) =>
+      inboxFrames.flatMap((frame) => decodeFrameMessages({ ...frame, to: id })),
     );
     const arrivedIds = inboxMessages.map((networkMessage) => {
       const dueMs = Math.min(nowMs, this.#messages.get(networkMessage.envelope)?.dueMs ?? nowMs);

@@ -36,7 +36,7 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
     return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {
-    clockSpread: 0.1,
+    clockDriftMax: 0.1,
     nowMs: () => nowMs,
     send: (_node, request, done) => done(respond(request)),
   });

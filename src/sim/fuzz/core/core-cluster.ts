@@ -304,7 +304,7 @@ export class CoreCluster {
     const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasDiskFailed;
     if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
     node.isSyncing = true;
-    const delayMs = syncSpeed.minMs + syncSpeed.spanMs * this.#random.fraction();
+    const delayMs = syncSpeed.latencyMsMin + syncSpeed.jitterMs * this.#random.fraction();
     const { submittedSeq } = disk;
     this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
@@ -500,7 +500,7 @@ export class CoreCluster {
 
   /** Makes the pending writes durable: immediately if the disk has no latency, and otherwise by starting a sync. */
   #persistPending(node: Replica): void {
-    const isInstant = node.syncSpeed.minMs + node.syncSpeed.spanMs === 0;
+    const isInstant = node.syncSpeed.latencyMsMin + node.syncSpeed.jitterMs === 0;
     if (!isInstant || node.isSyncing || node.isDiskStalled || node.shouldFailNextSync || node.isPaused)
       return this.startSync(node);
     for (const report of this.#flush(node, node.disk.submittedSeq)) this.#step(node, report, true);

@@ -15,7 +15,7 @@ const REQUEST_COUNT = 20;
 /** The latencies of healthy links and disks. */
 const LINK_LATENCY_MS_MIN = 0.2;
 const LINK_JITTER_MS = 1;
-const HEALTHY_SYNC_SPEED = { minMs: 0.2, spanMs: 0.8 };
+const HEALTHY_SYNC_SPEED = { latencyMsMin: 0.2, jitterMs: 0.8 };
 /** The time limit for replicating one entry without batching. It covers the append message, the disk sync and the response. */
 const REPLICATION_MS_PER_ENTRY = 5;
 

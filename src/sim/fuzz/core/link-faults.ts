@@ -55,9 +55,9 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     return `every link duplicates ${(chance * 100).toFixed(1)} %`;
   },
   'slow links': (fault) => {
-    const spanMs = fault.pickDurationMs(0.7);
-    for (const link of fault.cluster.network.links) link.spanMs += spanMs * fault.random.fraction();
-    return `links are slower by up to ${Math.round(spanMs)} ms`;
+    const jitterMs = fault.pickDurationMs(0.7);
+    for (const link of fault.cluster.network.links) link.jitterMs += jitterMs * fault.random.fraction();
+    return `links are slower by up to ${Math.round(jitterMs)} ms`;
   },
   'low conflict hints': ({ cluster, random }) => {
     cluster.network.lowerHintChance = random.fraction();
@@ -102,7 +102,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
   lose: (fault) =>
     degradeLinks(fault, 'lossChance', () => fault.random.fraction() * fault.random.pick([0.2, 0.5, 0.9])),
   duplicate: (fault) => degradeLinks(fault, 'duplicationChance', () => fault.random.fraction()),
-  delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
+  delay: (fault) => degradeLinks(fault, 'jitterMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, linksText } = fault.pickLinks();
     const durationMs = fault.changeLinks(links, fault.pickDurationMs(6), (link, delta) => link.hold(delta));
@@ -141,7 +141,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
 /** Makes some links lose, duplicate or delay more messages for a while. */
 function degradeLinks(
   fault: FaultContext,
-  field: 'lossChance' | 'duplicationChance' | 'spanMs',
+  field: 'lossChance' | 'duplicationChance' | 'jitterMs',
   generateAmount: () => number,
 ): string {
   const { links, linksText } = fault.pickLinks();
@@ -149,8 +149,8 @@ function degradeLinks(
   const durationMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, delta) => {
     link[field] = Math.max(0, link[field] + delta * amount);
   });
-  const verbs = { lossChance: 'lose', duplicationChance: 'duplicate', spanMs: 'delay' };
-  const amountText = field === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
+  const verbs = { lossChance: 'lose', duplicationChance: 'duplicate', jitterMs: 'delay' };
+  const amountText = field === 'jitterMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
   return `${verbs[field]} ${amountText} on ${linksText} for ${durationMs} ms`;
 }
 

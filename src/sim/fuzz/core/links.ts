@@ -31,9 +31,9 @@ export class CoreLink {
   /** The probabilities that a message is lost and that it is duplicated. */
   lossChance = 0;
   duplicationChance = 0;
-  /** The latency of a message is between `minMs` and `minMs + spanMs`. */
-  minMs = 0;
-  spanMs = 0;
+  /** The latency of a message is between `latencyMsMin` and `latencyMsMin + jitterMs`. */
+  latencyMsMin = 0;
+  jitterMs = 0;
   /** Maps each kind of message to the number of active faults that drop it. */
   readonly droppedKinds: Map<MessageKind, number> = new Map();
   /** The arrival time of the last message. On an ordered link, no later message arrives before it. */
@@ -49,7 +49,7 @@ export class CoreLink {
   /** Returns a random latency in milliseconds, which is usually short and sometimes long. */
   pickLatencyMs(): number {
     const r = this.random.fraction();
-    return this.minMs + this.spanMs * r * r * r;
+    return this.latencyMsMin + this.jitterMs * r * r * r;
   }
 
   /** Cuts the link if `delta` is 1, and undoes one cut if it is -1. `hold` and `dropKind` use `delta` in the same way. */
@@ -71,13 +71,13 @@ export class CoreLink {
   }
 
   /** Ends all faults, and sends held messages. */
-  heal(minMs: number, spanMs: number): void {
+  heal(latencyMsMin: number, jitterMs: number): void {
     this.cutCount = 0;
     this.holdCount = 0;
     this.lossChance = 0;
     this.duplicationChance = 0;
-    this.minMs = minMs;
-    this.spanMs = spanMs;
+    this.latencyMsMin = latencyMsMin;
+    this.jitterMs = jitterMs;
     this.droppedKinds.clear();
     this.#releaseHeld();
   }
@@ -116,8 +116,8 @@ export class CoreNetwork {
     );
     this.links = this.#linkMatrix.filter(({ from, to }) => from !== to);
     for (const link of this.links) {
-      link.minMs = plan.linkMinMs;
-      link.spanMs = plan.linkSpanMs;
+      link.latencyMsMin = plan.linkLatencyMsMin;
+      link.jitterMs = plan.linkJitterMs;
     }
   }
 

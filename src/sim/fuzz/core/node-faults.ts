@@ -63,9 +63,9 @@ export const NODE_FAULTS: Readonly<
   'crash on trigger': crashOnTrigger,
   // Slows some disks for the whole run. `slow disk` is the temporary version.
   'slow disks': (fault) => {
-    const syncSpeed = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
+    const syncSpeed = { latencyMsMin: fault.pickDurationMs(0.1), jitterMs: fault.pickDurationMs(0.6) };
     for (const node of fault.pickNodes(0.5)) node.syncSpeed = syncSpeed;
-    return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
+    return `some disks take up to ${Math.round(syncSpeed.latencyMsMin + syncSpeed.jitterMs)} ms`;
   },
   'late sync reports': ({ cluster, random }) => {
     cluster.delayedSyncReportChance = random.fraction() * 0.8;
@@ -73,15 +73,15 @@ export const NODE_FAULTS: Readonly<
   },
   'slow disk': (fault) => {
     const nodes = fault.pickNodes(0.4);
-    const spanMs = fault.pickDurationMs(2);
+    const jitterMs = fault.pickDurationMs(2);
     const durationMs = fault.pickDurationMs(10);
     for (const node of nodes) {
-      node.syncSpeed = { minMs: spanMs / 4, spanMs };
+      node.syncSpeed = { latencyMsMin: jitterMs / 4, jitterMs };
       fault.after(durationMs, () => {
         node.syncSpeed = fault.cluster.plan.syncSpeed;
       });
     }
-    return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(durationMs)} ms`;
+    return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(jitterMs)} ms for ${Math.round(durationMs)} ms`;
   },
   'stuck disk': (fault) => {
     const node = fault.pickVictim();
@@ -108,7 +108,7 @@ export const NODE_FAULTS: Readonly<
   },
   'uneven clocks': (fault) => {
     const { nodes, time, plan } = fault.cluster;
-    for (const node of nodes) node.clock.setRate(generateClockRate(fault.random, plan.clockSpread), time.nowMs);
+    for (const node of nodes) node.clock.setRate(generateClockRate(fault.random, plan.clockDriftMax), time.nowMs);
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
@@ -132,7 +132,7 @@ export const NODE_FAULTS: Readonly<
   // Changes the rate of one node's clock.
   clock: (fault) => {
     const node = fault.pickVictim();
-    const rate = generateClockRate(fault.random, fault.cluster.plan.clockSpread);
+    const rate = generateClockRate(fault.random, fault.cluster.plan.clockDriftMax);
     node.clock.setRate(rate, fault.cluster.time.nowMs);
     return `the clock of n${node.id} runs at ${rate.toFixed(3)} times real time`;
   },

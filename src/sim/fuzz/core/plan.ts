@@ -5,7 +5,7 @@
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
 import type { RaftOptions } from '../../../raft/config.ts';
-import { computeClockSpread } from '../../engine/clock.ts';
+import { computeClockDriftMax } from '../../engine/clock.ts';
 import type { PlannedFault } from '../fault-schedule.ts';
 import { generateTimeoutOffsets } from '../generate.ts';
 import type { SyncSpeed } from './replica.ts';
@@ -98,7 +98,7 @@ export interface CorePlan {
   /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
   /** The largest deviation of a clock's rate from 1. */
-  readonly clockSpread: number;
+  readonly clockDriftMax: number;
   /** The number of entries that a node applies between two snapshots, or Infinity if it takes no snapshots. */
   readonly snapshotEntries: number;
   /** The number of entries before a snapshot's position that stay in the log. */
@@ -110,9 +110,9 @@ export interface CorePlan {
   readonly inputBatchDelayMsMax: number;
   /** Whether links preserve the order of messages. */
   readonly hasOrderedLinks: boolean;
-  /** The latency of a link is `linkMinMs` plus a random time of up to `linkSpanMs`. */
-  readonly linkMinMs: number;
-  readonly linkSpanMs: number;
+  /** The latency of a link is `linkLatencyMsMin` plus a random time of up to `linkJitterMs`. */
+  readonly linkLatencyMsMin: number;
+  readonly linkJitterMs: number;
   readonly syncSpeed: SyncSpeed;
   /**
    * The segment size of the production log store. If it is undefined, the run uses only the simplified in-memory log
@@ -182,8 +182,8 @@ export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): Cor
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
   const hasFastLinks = random.chance(0.4);
-  const linkMinMs = hasFastLinks ? 0.1 + random.fraction() : random.fraction() * 5;
-  const linkSpanMs = hasFastLinks
+  const linkLatencyMsMin = hasFastLinks ? 0.1 + random.fraction() : random.fraction() * 5;
+  const linkJitterMs = hasFastLinks
     ? random.fraction() * 2
     : random.fraction() * random.pick([5, 20, raft.electionMs / 2]);
   return {
@@ -193,13 +193,13 @@ export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): Cor
     voterCount,
     raft,
     timeoutOffsets: generateTimeoutOffsets(random, nodeCount, 0.85),
-    clockSpread: computeClockSpread(raft.leaseDrift),
+    clockDriftMax: computeClockDriftMax(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
     trailingEntries: random.pick([0, 0, 2, 20]),
     inputBatchDelayMsMax: random.chance(0.7) ? 0 : random.fraction() * random.pick([2, 10]),
     hasOrderedLinks,
-    linkMinMs,
-    linkSpanMs,
+    linkLatencyMsMin,
+    linkJitterMs,
     syncSpeed: generateSyncSpeed(random, raft.electionMs),
     snapshotTransferMsMax: random.fraction() * random.pick([10, 100, raft.electionMs * 4]),
     snapshotTransferFailureChance: random.chance(0.5) ? 0 : random.fraction() * 0.5,
@@ -241,8 +241,8 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
 }
 
 function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
-  if (random.chance(0.35)) return { minMs: 0, spanMs: 0 };
-  return { minMs: random.fraction() * 2, spanMs: random.fraction() * random.pick([1, 5, 20, electionMs / 4]) };
+  if (random.chance(0.35)) return { latencyMsMin: 0, jitterMs: 0 };
+  return { latencyMsMin: random.fraction() * 2, jitterMs: random.fraction() * random.pick([1, 5, 20, electionMs / 4]) };
 }
 
 /**

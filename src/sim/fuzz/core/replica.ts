@@ -11,10 +11,10 @@ import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
-/** A sync takes `minMs` plus a random time of up to `spanMs`. If both are 0, syncs complete immediately. */
+/** A sync takes `latencyMsMin` plus a random time of up to `jitterMs`. If both are 0, syncs complete immediately. */
 export interface SyncSpeed {
-  minMs: number;
-  spanMs: number;
+  latencyMsMin: number;
+  jitterMs: number;
 }
 
 type ConfigEvent = Extract<Event, { kind: 'config' }>;
@@ -74,7 +74,7 @@ export class Replica {
   hasDiskFailed = false;
   /** Whether the disk is full, so that writes have to wait. */
   isDiskFull = false;
-  syncSpeed: SyncSpeed = { minMs: 0, spanMs: 0 };
+  syncSpeed: SyncSpeed = { latencyMsMin: 0, jitterMs: 0 };
 
   /** @param config the initial configuration of the cluster */
   constructor(id: NodeId, config: Config) {

@@ -105,7 +105,7 @@ function createLeasePlan(seed: number, leaseDrift: number): CorePlan {
   const timedFaults = plan.faults.filter(({ atMs }) => atMs > 0).slice(0, 60);
   return {
     ...plan,
-    clockSpread: 0.4,
+    clockDriftMax: 0.4,
     raft: { ...plan.raft, leaseReads: true, quiesceAfterMs: 0, leaseDrift },
     faults: [
       { number: 1, atMs: 0, kind: 'uneven clocks' },
