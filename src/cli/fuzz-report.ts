@@ -32,7 +32,7 @@ export function describeTotals(
     // The faults are sorted by name, so that two reports can be compared line by line.
     `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
-    `  run twice   ${totals.doubled} seeds, compared event by event`,
+    `  run twice   ${totals.rerunSeedCount} seeds, compared event by event`,
     `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
   ];
   if (totals.failures.length === 0) lines.push('  every invariant held');
@@ -55,12 +55,12 @@ export function describeFailure(
     /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
     readonly mutantName: string | undefined;
     /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
-    readonly omit: ReadonlySet<number>;
+    readonly omittedFaults: ReadonlySet<number>;
   },
 ): readonly string[] {
   const { seed, failure } = seedFailure;
   const { invariant, message, atMs, event, script } = shrinkResult?.failure ?? failure;
-  const omittedFaults = shrinkResult?.omit ?? [...fuzzRun.omit];
+  const omittedFaults = shrinkResult?.omittedFaults ?? [...fuzzRun.omittedFaults];
   const lines = [
     '',
     `Seed ${seed} violates ${invariant}`,
@@ -88,7 +88,7 @@ export function convertTotalsToJson(totals: Totals): Readonly<Record<string, unk
     operations: { ok: totals.ok, failed: totals.failed, unknown: totals.unknown },
     faults: [...totals.faults],
     paths: [...totals.paths],
-    seedsRunTwice: totals.doubled,
+    seedsRunTwice: totals.rerunSeedCount,
     vacuous: totals.vacuous,
     failures: totals.failures,
   };

@@ -18,7 +18,7 @@ Maintains test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
   --seeds LIST        the seeds to search with --rare (default 1..400), or to add with --add
   --add PROFILE       add the seeds of --seeds without running them
   --broken NAME       with --add: the mutant to run the seeds with
-  --reason TEXT       with --add: the bug that the seeds revealed
+  --finding TEXT      with --add: the bug that the seeds revealed
 `;
 
 const FILE = join('test', 'sim', 'fuzz', 'corpus.jsonl');
@@ -34,7 +34,7 @@ const { values } = parseArgs({
     add: { type: 'string' },
     seeds: { type: 'string' },
     broken: { type: 'string' },
-    reason: { type: 'string', default: '' },
+    finding: { type: 'string', default: '' },
     help: { type: 'boolean', short: 'h', default: false },
   },
 });
@@ -57,7 +57,7 @@ function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
   const [profile = 'core'] = chooseProfiles(mutantName);
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     const { failure } = simulate(profile, { seed, mutantName });
-    if (failure !== undefined) return { profile, seed, broken: mutantName, reason: failure.invariant };
+    if (failure !== undefined) return { profile, seed, broken: mutantName, finding: failure.invariant };
   }
   return undefined;
 }
@@ -95,12 +95,12 @@ function addSeedsForRarePaths(profile: ProfileName, seeds: readonly number[]): v
   const rarestPaths = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_PATHS_MAX);
   const pathsBySeed = new Map<number, string[]>();
   for (const [path, [seed = 0]] of rarestPaths) pathsBySeed.set(seed, [...(pathsBySeed.get(seed) ?? []), path]);
-  for (const [seed, paths] of pathsBySeed) addEntry({ profile, seed, reason: paths.join('; ') });
+  for (const [seed, paths] of pathsBySeed) addEntry({ profile, seed, finding: paths.join('; ') });
 }
 
 /** Validates the name of a profile by parsing a corpus entry that contains it. */
 function parseProfile(name: string): ProfileName {
-  const [entry] = parseCorpus(JSON.stringify({ profile: name, seed: 0, reason: '' }));
+  const [entry] = parseCorpus(JSON.stringify({ profile: name, seed: 0, finding: '' }));
   return entry?.profile ?? 'core';
 }
 
@@ -111,5 +111,5 @@ else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
   const mutantField = values.broken === undefined ? {} : { broken: values.broken };
   for (const seed of parseSeedList(values.seeds ?? ''))
-    addEntry({ profile, seed, ...mutantField, reason: values.reason });
+    addEntry({ profile, seed, ...mutantField, finding: values.finding });
 } else print(HELP);

@@ -19,14 +19,14 @@ export interface CorpusEntry {
   /**
    * What the seed showed when it was added to the corpus: the invariant that it violated, or the rare code paths that it reached.
    */
-  readonly reason: string;
+  readonly finding: string;
 }
 
 /** Replays an entry, and returns its failure, if it has one. */
 export function replayEntry({ profile, seed, omit, broken }: CorpusEntry): string | undefined {
   const { failure } = simulate(profile, {
     seed,
-    ...(omit === undefined ? {} : { omit: new Set(omit) }),
+    ...(omit === undefined ? {} : { omittedFaults: new Set(omit) }),
     ...(broken === undefined ? {} : { mutantName: broken }),
   });
   return failure === undefined ? undefined : `${failure.invariant}: ${failure.message}`;
@@ -49,11 +49,11 @@ export function formatCorpusEntry(entry: CorpusEntry): string {
 
 function isEntry(value: unknown): value is CorpusEntry {
   if (typeof value !== 'object' || value === null) return false;
-  const { profile, seed, omit, broken, reason }: Readonly<Record<string, unknown>> = { ...value };
+  const { profile, seed, omit, broken, finding }: Readonly<Record<string, unknown>> = { ...value };
   return (
     PROFILES.some((name) => name === profile) &&
     Number.isSafeInteger(seed) &&
-    typeof reason === 'string' &&
+    typeof finding === 'string' &&
     (broken === undefined || typeof broken === 'string') &&
     (omit === undefined || (Array.isArray(omit) && omit.every((number) => Number.isSafeInteger(number))))
   );

@@ -39,7 +39,7 @@ interface FuzzRun {
   /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
   readonly mutantName: string | undefined;
   /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
-  readonly omit: ReadonlySet<number>;
+  readonly omittedFaults: ReadonlySet<number>;
   readonly threadCount: number;
   /** Every Nth seed is run twice, to check that the simulation is deterministic. 0 disables this check. */
   readonly rerunEvery: number;
@@ -82,7 +82,7 @@ export const command: CliCommand = {
     const [firstRange] = fuzzRun.seeds;
     const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
     if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
-    if (fuzzRun.omit.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
+    if (fuzzRun.omittedFaults.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
     return isSingleSeed ? runSingleSeed(fuzzRun, firstRange.from, args, context) : runManySeeds(fuzzRun, args, context);
   },
 };
@@ -104,27 +104,27 @@ function parseFuzzRun(args: Args): FuzzRun {
   const seeds = parseSeeds(text);
   if (seeds === undefined)
     throw new UsageError(`"${text}" is not a list of at most ${SEEDS_MAX} seeds`, 'Write 7, 1..1000 or 1,5,20..30');
-  const omit = new Set(args.list('omit').map(Number));
-  if ([...omit].some((number) => !Number.isSafeInteger(number) || number < 0))
+  const omittedFaults = new Set(args.list('omit').map(Number));
+  if ([...omittedFaults].some((number) => !Number.isSafeInteger(number) || number < 0))
     throw new UsageError(`"${args.text('omit')}" is not a list of numbers`);
   return {
     profile,
     seeds,
     mutantName,
-    omit,
+    omittedFaults,
     threadCount: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
     rerunEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
   };
 }
 
 function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
-  const { profile, mutantName, omit } = fuzzRun;
+  const { profile, mutantName, omittedFaults } = fuzzRun;
   const { out } = context;
   const trace = (line: string): void => out.line(line);
   const options: RunOptions = {
     seed,
     ...(mutantName === undefined ? {} : { mutantName }),
-    ...(omit.size === 0 ? {} : { omit }),
+    ...(omittedFaults.size === 0 ? {} : { omittedFaults }),
   };
   const startedMs = performance.now();
   const { report, failure } = simulate(profile, args.has('trace') ? { ...options, trace } : options);

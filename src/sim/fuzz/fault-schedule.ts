@@ -10,7 +10,7 @@ export interface PlannedFault<K extends string> {
 
 /** A fault that was injected. Membership changes count as faults, too. */
 export interface InjectedFault {
-  /** The sequence number of the fault within the run. `RunOptions.omit` refers to faults by this number. */
+  /** The sequence number of the fault within the run. `RunOptions.omittedFaults` refers to faults by this number. */
   readonly number: number;
   readonly atMs: number;
   /** A description, such as `cut n1 from n2 n3`. */
@@ -35,16 +35,16 @@ export class FaultSchedule {
   /**
    * Schedules faults. Their times are relative to the current time.
    *
-   * @param omit the numbers of the faults to leave out
+   * @param omittedFaults the numbers of the faults to leave out
    * @param inject injects a fault and returns its description, or undefined if the fault was not possible
    */
   scheduleFaults<K extends string>(
     plannedFaults: readonly PlannedFault<K>[],
-    omit: ReadonlySet<number> | undefined,
+    omittedFaults: ReadonlySet<number> | undefined,
     inject: (fault: PlannedFault<K>) => string | undefined,
   ): void {
     for (const fault of plannedFaults) {
-      if (omit?.has(fault.number) === true) continue;
+      if (omittedFaults?.has(fault.number) === true) continue;
       this.after(fault.atMs, () => {
         const text = inject(fault);
         if (text === undefined) return;

@@ -50,10 +50,10 @@ export class Nemesis {
     };
   }
 
-  /** Schedules all faults except those in `omit`. Their times are relative to the current time. */
-  start(omit: ReadonlySet<number> | undefined): void {
+  /** Schedules all faults except those in `omittedFaults`. Their times are relative to the current time. */
+  start(omittedFaults: ReadonlySet<number> | undefined): void {
     const { plan, scheduler } = this.#target;
-    this.schedule.scheduleFaults(plan.faults, omit, ({ number, kind }) => {
+    this.schedule.scheduleFaults(plan.faults, omittedFaults, ({ number, kind }) => {
       // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
       const random = new Random(`${plan.nodeSettings.seed}/disturbance/${number}`);
       const text = this.#injectors[kind](this.#pickNode(random), random);

@@ -46,7 +46,7 @@ export interface RunOptions {
    * The sequence numbers of the faults to omit. A failing run is shrunk by omitting faults. Each fault has its own random number
    * generator, so omitting one does not change the others.
    */
-  readonly omit?: ReadonlySet<number>;
+  readonly omittedFaults?: ReadonlySet<number>;
   /** Called with a line of text for each event. */
   readonly trace?: (line: string) => void;
 }

@@ -8,7 +8,7 @@ import type { RunFailure, RunOptions, RunResult } from './report.ts';
 /** The shortest failing run that was found. */
 export interface ShrinkResult {
   /** The numbers of the faults to omit, sorted. */
-  readonly omit: readonly number[];
+  readonly omittedFaults: readonly number[];
   readonly failure: RunFailure;
   /** The number of runs that shrinking took. */
   readonly runCount: number;
@@ -26,13 +26,13 @@ export function shrink(
   const faultNumbers = originalFailure.script.map((fault) => fault.number);
   let keptFaults: readonly number[] = faultNumbers;
   const listOmitted = (numbers: readonly number[]): readonly number[] => [
-    ...(options.omit ?? []),
+    ...(options.omittedFaults ?? []),
     ...faultNumbers.filter((number) => !numbers.includes(number)),
   ];
   const tryWithFaults = (numbers: readonly number[]): boolean => {
     if (runCount >= runsMax) return false;
     runCount += 1;
-    const { failure } = run({ ...options, omit: new Set(listOmitted(numbers)) });
+    const { failure } = run({ ...options, omittedFaults: new Set(listOmitted(numbers)) });
     if (failure?.invariant !== originalFailure.invariant) return false;
     shortestFailure = failure;
     keptFaults = numbers;
@@ -50,5 +50,5 @@ export function shrink(
     else if (chunkSize === 1) break;
     else chunkCount = Math.min(before.length, chunkCount * 2);
   }
-  return { omit: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: shortestFailure, runCount };
+  return { omittedFaults: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: shortestFailure, runCount };
 }

@@ -253,7 +253,7 @@ class Simulation implements RunState, SchedulerObserver {
   #runFaultPhase(): void {
     const { plan, scheduler } = this;
     scheduler.network.heal(plan.faultyLinks);
-    this.nemesis.start(this.options.omit);
+    this.nemesis.start(this.options.omittedFaults);
     this.driveClients();
     scheduler.run(scheduler.nowMs + plan.faultPhaseMs);
     this.nemesis.stop();

@@ -3,9 +3,18 @@ import type { RunFailure, RunResult } from './report.ts';
 
 /**
  * `ok`, `failed` and `unknown` count client operations by outcome. `vacuous` counts the seeds whose run made too little progress
- * to test anything. `doubled` counts the seeds that were run twice to check determinism.
+ * to test anything. `rerunSeedCount` counts the seeds that were run twice to check determinism.
  */
-const COUNTER_NAMES = ['seeds', 'simulatedMs', 'events', 'ok', 'failed', 'unknown', 'vacuous', 'doubled'] as const;
+const COUNTER_NAMES = [
+  'seeds',
+  'simulatedMs',
+  'events',
+  'ok',
+  'failed',
+  'unknown',
+  'vacuous',
+  'rerunSeedCount',
+] as const;
 
 export interface Totals extends Readonly<Record<(typeof COUNTER_NAMES)[number], number>> {
   /** How often each kind of fault happened. */
@@ -31,7 +40,7 @@ export const EMPTY_TOTALS: Totals = {
   failed: 0,
   unknown: 0,
   vacuous: 0,
-  doubled: 0,
+  rerunSeedCount: 0,
   faults: new Map(),
   paths: new Map(),
   failures: [],
@@ -46,7 +55,7 @@ export function createTotals(result: RunResult, wasRerun: boolean): Totals {
     events: report.events,
     ...report.operations,
     vacuous: report.isVacuous ? 1 : 0,
-    doubled: wasRerun ? 1 : 0,
+    rerunSeedCount: wasRerun ? 1 : 0,
     faults: new Map(Object.entries(report.faults)),
     paths: new Map(report.paths.map((name) => [name, 1])),
     failures: failure === undefined ? [] : [{ seed: report.seed, failure }],

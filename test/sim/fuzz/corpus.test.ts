@@ -41,7 +41,7 @@ const SLOW_SEEDS: ReadonlySet<string> = new Set([
 describe('the corpus', () => {
   const mutantEntries = CORPUS.filter((entry) => entry.broken !== undefined);
   const entriesByFailure = new Map(
-    CORPUS.filter((entry) => entry.broken === undefined).map((entry) => [entry.reason, entry]),
+    CORPUS.filter((entry) => entry.broken === undefined).map((entry) => [entry.finding, entry]),
   );
 
   test('has a seed for every mutant', () => {
@@ -65,7 +65,7 @@ describe('the corpus', () => {
 
   test('parses what it formats, and rejects invalid entries', () => {
     expect(parseCorpus(CORPUS.map(formatCorpusEntry).join('\n'))).toEqual(CORPUS);
-    expect(() => parseCorpus('{"profile":"core","seed":1.5,"reason":""}')).toThrow('line 1');
-    expect(() => parseCorpus('{"profile":"none","seed":1,"reason":""}')).toThrow('line 1');
+    expect(() => parseCorpus('{"profile":"core","seed":1.5,"finding":""}')).toThrow('line 1');
+    expect(() => parseCorpus('{"profile":"none","seed":1,"finding":""}')).toThrow('line 1');
   });
 });

@@ -23,12 +23,12 @@ test.each([
   { timeout: 120_000 },
   (profile, count) => {
     for (let seed = FIRST_SEED; seed < FIRST_SEED + count; seed++)
-      expect(replayEntry({ profile, seed, reason: '' }), `seed ${seed}`).toBeUndefined();
+      expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
   },
 );
 
 test(`finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`, { timeout: 240_000 }, () => {
   const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
-  for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, reason: '' }), `seed ${seed}`).toBeUndefined();
+  for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, finding: '' }), `seed ${seed}`).toBeUndefined();
 });

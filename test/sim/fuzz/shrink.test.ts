@@ -13,9 +13,9 @@ function createFailingSystem(
   neededFaults: readonly number[],
   otherFaults: readonly number[] = [],
 ): (options: RunOptions) => RunResult {
-  return ({ seed, omit }) => {
+  return ({ seed, omittedFaults }) => {
     const injectedFaults = Array.from({ length: FAULT_COUNT }, (_, number) => number).filter(
-      (number) => omit?.has(number) !== true,
+      (number) => omittedFaults?.has(number) !== true,
     );
     const script = injectedFaults.map((number) => ({ number, atMs: number, text: `fault ${number}` }));
     const report = {
@@ -55,7 +55,7 @@ function shrinkAndListFaults(
   const { failure } = run({ seed: 1 });
   if (failure === undefined) throw new Error('Expected the run with all faults to fail');
   const shrinkResult = shrink(run, { seed: 1 }, failure, runsMax);
-  const replay = run({ seed: 1, omit: new Set(shrinkResult.omit) });
+  const replay = run({ seed: 1, omittedFaults: new Set(shrinkResult.omittedFaults) });
   expect(replay.failure, 'a replay without the omitted faults fails in the same way').toEqual(shrinkResult.failure);
   return shrinkResult.failure.script.map((step) => step.number);
 }

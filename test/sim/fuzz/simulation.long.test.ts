@@ -4,8 +4,8 @@ import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { createSeedRunner } from '../../../src/sim/fuzz/simulation.ts';
 
-function runSeed(seed: number, omit: readonly number[] = []): RunResult {
-  return createSeedRunner('full')({ seed, omit: new Set(omit) }, mutantRegistry);
+function runSeed(seed: number, omittedFaults: readonly number[] = []): RunResult {
+  return createSeedRunner('full')({ seed, omittedFaults: new Set(omittedFaults) }, mutantRegistry);
 }
 
 /** This seed gives a short run with many kinds of faults. */

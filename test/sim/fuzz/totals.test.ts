@@ -36,7 +36,7 @@ describe('addTotals()', () => {
       failed: 6,
       unknown: 3,
       vacuous: 1,
-      doubled: 1,
+      rerunSeedCount: 1,
     });
     expect(sum.faults.get('crash')).toBe(6);
     expect([...sum.paths]).toEqual([

@@ -43,7 +43,7 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
   const cluster = new CoreCluster(plan, mutants(options.mutantName), options.trace);
   const { time, paths, requests } = cluster;
   const faultSchedule = new FaultSchedule(time);
-  faultSchedule.scheduleFaults(plan.faults, options.omit, ({ number, kind }) => {
+  faultSchedule.scheduleFaults(plan.faults, options.omittedFaults, ({ number, kind }) => {
     // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
     const random = new Random(`${plan.seedPrefix}/disturbance${number}`);
     const description = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));

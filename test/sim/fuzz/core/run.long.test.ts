@@ -16,14 +16,14 @@ const PATHS_MIN = 100;
 /** A test takes a few seconds on one core, but longer on a busy machine. */
 const TIMEOUT_MS = 180_000;
 
-function runSeed(seed: number, omit: readonly number[] = []): RunResult {
-  return runCore({ seed, omit: new Set(omit) }, mutantRegistry);
+function runSeed(seed: number, omittedFaults: readonly number[] = []): RunResult {
+  return runCore({ seed, omittedFaults: new Set(omittedFaults) }, mutantRegistry);
 }
 
 /** Runs a seed, and returns the numbers of the faults that its trace reports as injected. */
-function listInjectedFaults(seed: number, omit: readonly number[]): readonly number[] {
+function listInjectedFaults(seed: number, omittedFaults: readonly number[]): readonly number[] {
   const lines: string[] = [];
-  runCore({ seed, omit: new Set(omit), trace: (line) => void lines.push(line) }, mutantRegistry);
+  runCore({ seed, omittedFaults: new Set(omittedFaults), trace: (line) => void lines.push(line) }, mutantRegistry);
   return lines.flatMap((line) => /^ *[\d.]+ +#(\d+) /.exec(line)?.[1] ?? []).map(Number);
 }
 
