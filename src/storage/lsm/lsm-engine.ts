@@ -138,7 +138,7 @@ export class LsmEngine implements VersionEngine {
   collectHistory(compactedRevision: number): Generator<undefined, History> {
     const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
     return sortHistoryExternally(this.#tree, run, {
-      compactedRevision: compactedRevision,
+      compactedRevision,
       upToRevision: this.#lastRevision,
     });
   }
