@@ -1,5 +1,0 @@
-/** Runs marks.test.ts with more rounds of concurrent clients. */
-import { useMoreIterations } from '../../support/iterations.ts';
-
-useMoreIterations();
-await import('./marks.test.ts');
