@@ -37,7 +37,8 @@ import { checkOperationLimits } from '../net/limits.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import type { KeyQueues } from './key-queue.ts';
 
-export interface TransactionHost {
+/** The part of a client that a transaction needs to read from and write to one cluster. */
+export interface StoreConnection {
   readonly query: (query: Query) => Promise<QueryResult>;
   readonly executeOperation: (operation: Operation) => Promise<OperationResult>;
 }
@@ -78,11 +79,11 @@ const validateInteger: Validator<number> = (value, name) =>
   Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
 
 /** Creates a view in which all reads see the same revision as the first read. */
-export function createSnapshotView(host: TransactionHost): StoreView {
+export function createSnapshotView(connection: StoreConnection): StoreView {
   let revision = 0;
   let firstRead: Promise<RangeResult> | undefined;
   const readRange = async (range: KeyRange): Promise<RangeResult> => {
-    const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
+    const result = await connection.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
     if (result.kind === 'rejected' && result.reason === 'compacted') throw new ConflictError();
     if (result.kind !== 'range') throw createRejectionError(result);
     if (revision === 0) ({ revision } = result);
@@ -111,7 +112,7 @@ export function createSnapshotView(host: TransactionHost): StoreView {
         const message = `The transaction reads ${compares.length} keys and writes ${success.length}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;
         throw new OxideError('too_large', message);
       }
-      const result = await host.executeOperation({ kind: 'txn', compares, success, failure: [] });
+      const result = await connection.executeOperation({ kind: 'txn', compares, success, failure: [] });
       if (result.kind !== 'txn') throw createRejectionError(result, 'end the transaction');
       if (!result.succeeded) throw new ConflictError();
       return result.revision;

@@ -26,7 +26,7 @@ export interface PendingEvent extends Pick<ClusterEvent, 'level' | 'kind' | 'tex
 /** A thread that reports events. */
 export interface EventReporter {
   /** The epoch time up to which all events of the thread were reported. It is Infinity while no thread runs. */
-  readonly reportedUntilMs: number;
+  readonly eventWatermarkMs: number;
 }
 
 export class EventStream {
@@ -53,7 +53,7 @@ export class EventStream {
   /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
   checkStalls(reporters: readonly EventReporter[]): void {
     for (const reporter of reporters) {
-      const untilMs = reporter.reportedUntilMs;
+      const untilMs = reporter.eventWatermarkMs;
       const previous = this.#stallChecks.get(reporter);
       const checkCount = previous?.untilMs === untilMs ? previous.checkCount + 1 : 0;
       this.#stallChecks.set(reporter, { untilMs, checkCount });
@@ -64,7 +64,7 @@ export class EventStream {
   emit(reporters: readonly EventReporter[], nowMs: number): void {
     const reportedTimesMs = reporters
       .filter((reporter) => !this.#isStalled(reporter))
-      .map(({ reportedUntilMs }) => reportedUntilMs);
+      .map(({ eventWatermarkMs }) => eventWatermarkMs);
     this.#emitUntil(Math.min(nowMs, ...reportedTimesMs) - this.#startedMs);
   }
 
@@ -86,7 +86,7 @@ export class EventStream {
 
   #isStalled(reporter: EventReporter): boolean {
     const stallCheck = this.#stallChecks.get(reporter);
-    return stallCheck?.untilMs === reporter.reportedUntilMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
+    return stallCheck?.untilMs === reporter.eventWatermarkMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
   }
 
   #emitUntil(untilMs: number): void {

@@ -71,7 +71,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Why the node is not running. It is empty while the node runs. */
   #reason = '';
   #addresses: NodeAddresses = { clientAddress: '', peerAddress: undefined };
-  #reportedUntilMs = Infinity;
+  #eventWatermarkMs = Infinity;
   #status: NodeView['status'];
   #earlyCrashCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
@@ -119,8 +119,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#status;
   }
 
-  get reportedUntilMs(): number {
-    return this.#worker === undefined ? Infinity : this.#reportedUntilMs;
+  get eventWatermarkMs(): number {
+    return this.#worker === undefined ? Infinity : this.#eventWatermarkMs;
   }
 
   /** Whether the node is running or frozen. A frozen node handles its messages once it thaws. */
@@ -156,7 +156,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     clearTimeout(this.#restartTimer);
     this.#setState('starting', '');
     const startedMs = performance.now();
-    this.#reportedUntilMs = performance.timeOrigin + startedMs;
+    this.#eventWatermarkMs = performance.timeOrigin + startedMs;
     const workerConfig = { ...this.#options.workerConfig, hardware: this.#hardware.buffer };
     const worker = new WorkerHandle(workerConfig, {
       onPortOpening: () => this.#options.onPortOpening?.(),
@@ -216,7 +216,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   thaw(): void {
     if (this.#state !== 'frozen') throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
     this.#worker?.thaw();
-    this.#reportedUntilMs = performance.timeOrigin + performance.now();
+    this.#eventWatermarkMs = performance.timeOrigin + performance.now();
     this.#logAction('thaw');
     this.#setState('running', '');
   }
@@ -336,7 +336,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     // A frozen node sends no further reports, so the event stream must not wait for it.
     const untilMs = report.clockOriginMs + report.untilMs;
     const isPaused = this.#state === 'frozen' && untilMs >= performance.timeOrigin + this.#stateSinceMs;
-    this.#reportedUntilMs = isPaused ? Infinity : untilMs;
+    this.#eventWatermarkMs = isPaused ? Infinity : untilMs;
     this.#options.onReport(report);
     if (hasLeadershipChanged) this.#options.onChange();
     if (report.mustRestart) this.#pendingSelfRestart = this.#handleRestartRequest(worker);

@@ -22,7 +22,7 @@ const WITNESSES_PATTERN = /"witnesses":\[(\d+)/;
  *
  * @throws StorageError when the directory belongs to a witness, or its cluster has one
  */
-export function rejectWitnesses(fs: FileSystem, path: string): void {
+export function checkClusterHasNoWitness(fs: FileSystem, path: string): void {
   let id: string | undefined;
   try {
     if (readIdentity(fs, path) !== undefined) id = findWitness(fs, path);

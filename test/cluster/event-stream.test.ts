@@ -20,17 +20,17 @@ describe('EventStream', () => {
   it('emits events in time order, whatever the order in which threads report them', () => {
     const { stream, emitted } = createStream();
     addEvent(stream, 3, 50, 'leads');
-    stream.emit([{ reportedUntilMs: 1020 }, { reportedUntilMs: 1060 }], 1060);
+    stream.emit([{ eventWatermarkMs: 1020 }, { eventWatermarkMs: 1060 }], 1060);
     expect(emitted).toEqual([]);
     addEvent(stream, 1, 30, 'votes');
-    stream.emit([{ reportedUntilMs: 1090 }, { reportedUntilMs: 1060 }], 1090);
+    stream.emit([{ eventWatermarkMs: 1090 }, { eventWatermarkMs: 1060 }], 1090);
     expect(formatEvents(emitted)).toEqual(['votes', 'leads']);
   });
 
   it('does not wait for a thread that has ended or stalled', () => {
     const { stream, emitted } = createStream();
     addEvent(stream, 3, 50, 'leads');
-    const reporters = [{ reportedUntilMs: 1000 }, { reportedUntilMs: Infinity }];
+    const reporters = [{ eventWatermarkMs: 1000 }, { eventWatermarkMs: Infinity }];
     for (let i = 0; i < 10; i++) stream.checkStalls(reporters);
     // A long time has passed, but no thread counts as stalled yet. Stalls are measured in calls of `checkStalls()`, because the
     // checking thread may itself have been blocked.

@@ -8,7 +8,7 @@ import { gunzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { inspect } from '../../src/cli/offline/inspect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { rejectWitnesses } from '../../src/cluster/witness-check.ts';
+import { checkClusterHasNoWitness } from '../../src/cluster/witness-check.ts';
 import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
@@ -44,7 +44,7 @@ describe.each(['log', 'snapshot', 'lsm'])(
   (name) => {
     test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
       const directory = unpackFixture(name);
-      const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
+      const check = (id: number) => () => checkClusterHasNoWitness(new NodeFileSystem(), join(directory, `node-${id}`));
       for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);
       expect(check(3)).toThrow(/it belongs to a witness.*remove node 3/);
     });

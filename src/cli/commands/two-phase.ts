@@ -4,7 +4,7 @@ import { SYSTEM_CLOCK } from '../../client/clock.ts';
 import { parseLock } from '../../client/sharding/key-locks.ts';
 import { checkStoreClients } from '../../client/sharding/sharded.ts';
 import type { StoreClient } from '../../client/store-client.ts';
-import type { TransactionAttempt, TransactionHost } from '../../client/transaction.ts';
+import type { TransactionAttempt, StoreConnection } from '../../client/transaction.ts';
 import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { at } from '../../lib/assert.ts';
@@ -95,7 +95,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     let remainingWrites = writesBeforeCrash;
     let signalCrash: ((nothing: undefined) => void) | undefined;
     const crashed = new Promise<undefined>((resolve) => (signalCrash = resolve));
-    const hosts = this.#clients.map((client): TransactionHost => ({
+    const connections = this.#clients.map((client): StoreConnection => ({
       query: (query) => client.query(query),
       executeOperation: (operation) => {
         remainingWrites -= 1;
@@ -104,7 +104,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
         return new Promise(() => {});
       },
     }));
-    const shards = new Map(hosts.entries());
+    const shards = new Map(connections.entries());
     const protocol = new TwoPhaseCommit(shards, {
       findShard: chooseShard,
       generateCoordinatorName: () => name,

@@ -22,10 +22,10 @@ import {
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Clock } from '../clock.ts';
 import { SHARD_MARKER_PREFIX } from './reserved-keys.ts';
-import type { TransactionAttempt, TransactionHost } from '../transaction.ts';
+import type { TransactionAttempt, StoreConnection } from '../transaction.ts';
 import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
-export interface ShardHost extends TransactionHost {
+export interface ShardConnection extends StoreConnection {
   /** Connects to the cluster, unless the client is already connected. */
   readonly open?: () => Promise<void>;
 }
@@ -45,7 +45,7 @@ const MARKER_QUERY = createRangeQuery(createPrefixRange(SHARD_MARKER_PREFIX));
  * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the markers of
  * the other clusters do not match `clusters`, the unreachable cluster's error is thrown instead
  */
-export async function discoverShards<T extends ShardHost>(
+export async function discoverShards<T extends ShardConnection>(
   clusters: readonly T[],
   clock: Clock,
 ): Promise<ReadonlyMap<number, T | OxideError>> {
@@ -105,7 +105,7 @@ async function agreeOnShards(tx: TransactionAttempt, numbers: readonly number[],
 }
 
 /** Reads a cluster's marker. Returns undefined for a new cluster, and the error for an unreachable one. */
-async function readMarker(cluster: ShardHost): Promise<ShardMarker | OxideError | undefined> {
+async function readMarker(cluster: ShardConnection): Promise<ShardMarker | OxideError | undefined> {
   try {
     await cluster.open?.();
     return parseMarker(await cluster.query(createTxn([], [MARKER_QUERY])));
@@ -116,7 +116,7 @@ async function readMarker(cluster: ShardHost): Promise<ShardMarker | OxideError 
 }
 
 /** Assigns a shard number to an empty cluster. @param clusterIndex the cluster's index in the user's list, for error messages */
-async function assignShardNumber(cluster: ShardHost, clusterIndex: number): Promise<number> {
+async function assignShardNumber(cluster: ShardConnection, clusterIndex: number): Promise<number> {
   const marker = createPut(`${SHARD_MARKER_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {
     ...createTxn([createEmptyRangeCompare(createPrefixRange(''))], [marker, MARKER_QUERY]),

@@ -32,7 +32,7 @@ import { StoreClient } from '../store-client.ts';
 import {
   type TransactionAttempt,
   type CommitResult,
-  type TransactionHost,
+  type StoreConnection,
   createIncrementFunction,
 } from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
@@ -83,14 +83,14 @@ class Shards {
    * The client of each shard, in order of the shard numbers. The map is empty before `open()`. A shard that has not responded yet
    * has a placeholder.
    */
-  readonly #clientsByShard: Map<number, TransactionHost> = new Map();
+  readonly #clientsByShard: Map<number, StoreConnection> = new Map();
   /** The discovery of the shards that is in progress. All concurrent calls share it. */
   #discovery: Promise<ReadonlyMap<number, StoreClient | OxideError>> | undefined;
   /** The number of watches that wait for their next change. */
   #waitingWatchCount = 0;
-  /** Whether the timer of {@link applyCommittedUntil} is running. */
+  /** Whether the timer of {@link rollForwardWhileWaiting} is running. */
   #isTimerScheduled = false;
-  /** The shards on which a call of `#applyCommitted()` is in progress. */
+  /** The shards on which a call of `#rollForward()` is in progress. */
   readonly #applyingShards: Set<number> = new Set();
 
   constructor(clients: readonly StoreClient[]) {
@@ -133,7 +133,7 @@ class Shards {
    * Creates the placeholder for an unreachable shard. A different cluster may later come up at that shard's address, so each
    * request to the placeholder runs the discovery again.
    */
-  #createPlaceholder(shard: number): TransactionHost {
+  #createPlaceholder(shard: number): StoreConnection {
     return {
       query: async (query) => (await this.#connectShard(shard)).query(query),
       executeOperation: async (operation) => (await this.#connectShard(shard)).executeOperation(operation),
@@ -147,29 +147,29 @@ class Shards {
   }
 
   /**
-   * Until `nextChange` settles, periodically applies the writes of committed transactions. A client that crashes after its commit
-   * decision leaves its new values stored in the key locks, where a watch does not see them until another client applies them.
-   * All watches share one timer.
+   * Until `nextChange` settles, periodically rolls committed transactions forward, that is, applies their writes. A client that
+   * crashes after its commit decision leaves its new values stored in the key locks, where a watch does not see them until another
+   * client applies them. All watches share one timer.
    */
-  applyCommittedUntil<T>(nextChange: Promise<T>): Promise<T> {
+  rollForwardWhileWaiting<T>(nextChange: Promise<T>): Promise<T> {
     this.#waitingWatchCount += 1;
-    if (!this.#isTimerScheduled) this.#scheduleApplyCommitted();
+    if (!this.#isTimerScheduled) this.#scheduleRollForward();
     return nextChange.finally(() => (this.#waitingWatchCount -= 1));
   }
 
-  #scheduleApplyCommitted(): void {
+  #scheduleRollForward(): void {
     this.#isTimerScheduled = true;
-    const applyOnAllShards = (): void => {
+    const rollForwardAllShards = (): void => {
       stopTimer();
       this.#isTimerScheduled = false;
-      for (const [shard, host] of this.#clientsByShard)
-        if (host instanceof StoreClient) void this.#applyCommitted(shard);
-      if (this.#waitingWatchCount > 0) this.#scheduleApplyCommitted();
+      for (const [shard, connection] of this.#clientsByShard)
+        if (connection instanceof StoreClient) void this.#rollForward(shard);
+      if (this.#waitingWatchCount > 0) this.#scheduleRollForward();
     };
-    const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, applyOnAllShards, false);
+    const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, rollForwardAllShards, false);
   }
 
-  async #applyCommitted(shard: number): Promise<void> {
+  async #rollForward(shard: number): Promise<void> {
     if (this.#applyingShards.has(shard)) return;
     this.#applyingShards.add(shard);
     await this.twoPhaseCommit
@@ -180,9 +180,9 @@ class Shards {
 
   /** Returns the client of a shard, which must have responded before. */
   getClient(shard: number): StoreClient {
-    const host = this.#clientsByShard.get(shard);
-    assert(host instanceof StoreClient, 'Expected a shard that has responded');
-    return host;
+    const connection = this.#clientsByShard.get(shard);
+    assert(connection instanceof StoreClient, 'Expected a shard that has responded');
+    return connection;
   }
 
   /** Lists the shards that may hold keys of a range. @throws OxideError `bad_request` for reserved keys */
@@ -351,7 +351,7 @@ class ShardedKeyClient implements FencedClient {
     const changes = mergeByArrival(startShardWatches(), ({ key }) => key[0] !== 0);
     const applyingIterator: AsyncIterableIterator<KeyChange> = {
       ...changes,
-      next: () => this.#shards.applyCommittedUntil(changes.next()),
+      next: () => this.#shards.rollForwardWhileWaiting(changes.next()),
     };
     return iterateAbortable(options, applyingIterator);
   }

@@ -59,7 +59,7 @@ import {
   ConflictError,
   type ReadWriteSet,
   type TransactOptions,
-  type TransactionHost,
+  type StoreConnection,
   type StoreView,
   checkNoSelfConflict,
   runTransaction,
@@ -113,7 +113,7 @@ class ShardConflictError extends ConflictError {
 }
 
 export class TwoPhaseCommit {
-  readonly #shards: ReadonlyMap<number, TransactionHost>;
+  readonly #shards: ReadonlyMap<number, StoreConnection>;
   readonly #options: TwoPhaseOptions;
   readonly #keyQueues: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
@@ -124,7 +124,7 @@ export class TwoPhaseCommit {
   #revisionsAtLastSweep: ReadonlyMap<string, number> = new Map();
 
   /** @param shards the shards by number. The numbers are the same for all clients, and never change */
-  constructor(shards: ReadonlyMap<number, TransactionHost>, options: TwoPhaseOptions) {
+  constructor(shards: ReadonlyMap<number, StoreConnection>, options: TwoPhaseOptions) {
     this.#shards = shards;
     this.#options = options;
   }
@@ -517,19 +517,19 @@ export class TwoPhaseCommit {
     return result;
   }
 
-  #getHost(shard: number): TransactionHost {
+  #getConnection(shard: number): StoreConnection {
     const message = `A key is locked by a transaction whose commit decision is stored on shard ${shard}, but this client does not have that shard`;
     return this.#shards.get(shard) ?? throwBadRequest(message);
   }
 
   async #executeTxn(shard: number, txn: Txn): Promise<TxnResult> {
-    const result = await this.#getHost(shard).executeOperation(txn);
+    const result = await this.#getConnection(shard).executeOperation(txn);
     return result.kind === 'txn' ? result : Promise.reject(createRejectionError(result, 'write'));
   }
 
   async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<RangeRead> {
     const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
-    const result = await this.#getHost(shard).query(createTxn([], steps));
+    const result = await this.#getConnection(shard).query(createTxn([], steps));
     if (result.kind !== 'txn') throw createRejectionError(result);
     return { revision: result.revision, keyValues: collectKeyValues(result) };
   }

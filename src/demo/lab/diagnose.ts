@@ -113,10 +113,10 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
 export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
   const finding = findCause(createTrace(simulation), violation);
   if (finding === undefined) return { reread: RULES_BY_PROPERTY[violation.property] };
-  const { text, step, reread } = finding;
-  if (step === undefined) return { cause: { text }, reread };
+  const { text, step, rulesToReread } = finding;
+  if (step === undefined) return { cause: { text }, reread: rulesToReread };
   return {
     cause: { text, node: step.node, ...(step.position === undefined ? {} : { step: step.position }) },
-    reread,
+    reread: rulesToReread,
   };
 }

@@ -134,7 +134,7 @@ export interface Failure {
    * text never reveals the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
-  /** The rules of Figure 2 that the student should read again. */
+  /** The rules of Figure 2 that the student should read again. The name `reread` is part of `--json` and of shared links. */
   readonly reread: readonly string[];
   readonly error?: CodeError;
 }

@@ -39,15 +39,15 @@ export interface Finding {
   readonly text: string;
   readonly step: TracedStep | undefined;
   /** The rules of Figure 2 that the student should read again. */
-  readonly reread: readonly string[];
+  readonly rulesToReread: readonly string[];
 }
 
 /** Looks at one step for one kind of mistake. */
 export type Detector = (step: TracedStep, trace: Trace) => Finding | undefined;
 
 /** Creates a finding. Without a step, it concerns the run as a whole. */
-export function createFinding(step: TracedStep | undefined, text: string, ...reread: string[]): Finding {
-  return { step, text, reread };
+export function createFinding(step: TracedStep | undefined, text: string, ...rulesToReread: string[]): Finding {
+  return { step, text, rulesToReread };
 }
 
 /** Runs the detectors in order, each on all steps, and returns the first finding. */

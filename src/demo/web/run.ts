@@ -6,7 +6,7 @@
  */
 import { OxideError } from '../../lib/errors.ts';
 import { mutantRegistry } from '../../sim/mutants/index.ts';
-import { type Action, skipsRecording, performAction } from '../../sim/script/action.ts';
+import { type Action, isOmittedFromCommandLog, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
@@ -28,7 +28,7 @@ const REPLAY_SLICE_MS = 250;
 export function parseStudentCommand(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
-  if (skipsRecording(parsed.action))
+  if (isOmittedFromCommandLog(parsed.action))
     throw new OxideError(
       'bad_request',
       'Only commands that change the cluster are allowed here. Use the timeline to control time',

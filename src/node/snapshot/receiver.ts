@@ -94,7 +94,7 @@ export class SnapshotReceiver {
     const incoming = this.incoming;
     if (incoming === undefined || incoming.isVerified) return undefined;
     const { checkpoint, position } = incoming;
-    if (!view.needsSnapshot(position.index)) this.abort();
+    if (!view.needsSnapshot(position.index)) this.discardUnverified();
     else if (checkpoint.isComplete) {
       const { kind } = checkpoint.verify();
       if (kind === 'valid') {
@@ -119,13 +119,13 @@ export class SnapshotReceiver {
   }
 
   /** Stops receiving. The parts stay on disk, since the next leader may have the same snapshot. */
-  clear(): void {
+  suspend(): void {
     this.incoming?.checkpoint.close();
     this.incoming = undefined;
   }
 
   /** Deletes a snapshot that is not verified yet, to free its space. */
-  abort(): void {
+  discardUnverified(): void {
     if (this.verified !== undefined) return;
     this.incoming?.checkpoint.discard();
     this.incoming = undefined;
@@ -153,7 +153,7 @@ export class SnapshotReceiver {
       (currentSnapshot?.term === term && currentSnapshot.transferId > transferId)
     )
       return undefined;
-    this.clear();
+    this.suspend();
     const checkpoint = this.#checkpoints.receive(identity);
     this.incoming = { from, term, transferId, position, checkpoint, isVerified: false };
     return checkpoint;

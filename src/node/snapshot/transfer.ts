@@ -100,7 +100,7 @@ export class SnapshotTransfer {
     if (verified === undefined || this.#node.quota.hasPendingSnapshotInstall) return;
     if (verified.position.index <= this.#node.raft.status.commit) this.#sendEnd(this.receiver.endTransfer('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
-    else this.receiver.clear();
+    else this.receiver.suspend();
   }
 
   /** Sends the newest snapshot to a follower, at the core's request. */
@@ -165,12 +165,12 @@ export class SnapshotTransfer {
   /** Ends all transfers and closes their files. Received parts stay on disk. */
   clear(): void {
     this.sender.clear();
-    this.receiver.clear();
+    this.receiver.suspend();
   }
 
   /** Runs a step of receiving a snapshot, and aborts the transfer if a resource is exhausted. */
   #tryReceiving(run: () => void): void {
-    if (!this.#node.quota.tryInBackground('receiving a snapshot', run)) this.receiver.abort();
+    if (!this.#node.quota.tryInBackground('receiving a snapshot', run)) this.receiver.discardUnverified();
   }
 
   /**

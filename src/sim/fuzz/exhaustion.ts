@@ -55,8 +55,8 @@ function checkExhaustion(
     readonly mustKeepLeader: boolean;
   },
 ): void {
-  const { scheduler, plan, intactNodes } = run;
-  const nodes = intactNodes.map((id) => scheduler.node(id));
+  const { scheduler, plan, recoverableNodes } = run;
+  const nodes = recoverableNodes.map((id) => scheduler.node(id));
   // Let snapshots in progress finish first. Otherwise a node could free space during the exhaustion, and would then be able to
   // write while the others cannot.
   scheduler.run(scheduler.nowMs + plan.electionMs);

@@ -88,7 +88,7 @@ function pickMajority(run: RunState, random: Random): readonly NodeId[] {
     ({ id, config }) =>
       !members.includes(id) || (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
   );
-  const undamaged = run.intactNodes.filter((id) => !nemesis.diskFaults.damagedNodes.has(id));
+  const undamaged = run.recoverableNodes.filter((id) => !nemesis.diskFaults.damagedNodes.has(id));
   if (
     firstConfig === undefined ||
     !doMembersAgree ||
@@ -265,11 +265,11 @@ function healAll(run: RunState): void {
   // A node may detect damage on its disk only in this phase. It then exits, and the supervisor must restart it.
   supervisor.resumeRestarts();
   scheduler.network.heal(plan.healthyLinks);
-  for (const id of run.intactNodes) {
+  for (const id of run.recoverableNodes) {
     scheduler.healDisk(id);
     ensureRunning(run, id, 0);
   }
-  run.restrictClientsTo(run.intactNodes);
+  run.restrictClientsTo(run.recoverableNodes);
   run.driveClients();
   const members = awaitConvergence(run, 'the nodes do not converge');
   run.restrictClientsTo(members.map(({ id }) => id));
@@ -287,12 +287,12 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
   const hasConverged = (): boolean => {
     if (!workload.isIdle || scheduler.nodes.some(({ pendingRequestIds }) => pendingRequestIds.size > 0)) return false;
-    const members = findLeaderAndMembers(run, run.intactNodes);
+    const members = findLeaderAndMembers(run, run.recoverableNodes);
     const lastIndex = members?.[0]?.observation?.raft.last.index;
     return members !== undefined && members.every((node) => isUpToDate(node, lastIndex));
   };
   const isDone = scheduler.run(untilMs, hasConverged);
-  const members = findLeaderAndMembers(run, run.intactNodes);
+  const members = findLeaderAndMembers(run, run.recoverableNodes);
   const suffix = workload.isIdle ? '' : '; clients are still waiting';
   if (!isDone || members === undefined)
     fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${suffix}`);

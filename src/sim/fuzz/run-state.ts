@@ -18,7 +18,7 @@ export interface RunState {
   readonly workload: Workload;
   readonly traffic: TrafficMeter;
   /** The nodes whose data directory was not deleted, and that have not stopped permanently because of corruption. */
-  readonly intactNodes: readonly NodeId[];
+  readonly recoverableNodes: readonly NodeId[];
   /** The nodes to which the invariants do not apply, because they run on an old copy of their disk. */
   readonly uncheckedNodes: Set<NodeId>;
   /** Records that a node has lost durable data, and cannot detect the loss. */

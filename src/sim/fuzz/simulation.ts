@@ -141,7 +141,7 @@ class Simulation implements RunState, SchedulerObserver {
     });
   }
 
-  get intactNodes(): readonly NodeId[] {
+  get recoverableNodes(): readonly NodeId[] {
     return this.plan.nodes.filter(
       (id) => !this.nemesis.diskFaults.wipedNodes.has(id) && !this.supervisor.abandonedNodes.has(id),
     );

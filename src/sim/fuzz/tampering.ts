@@ -24,9 +24,9 @@ const STEP_LIMIT_IN_TIMEOUTS = 20;
 
 /** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
 export function checkTampering(run: RunState): void {
-  const { plan, scheduler, nemesis, intactNodes } = run;
+  const { plan, scheduler, nemesis, recoverableNodes } = run;
   const random = new Random(`${plan.nodeSettings.seed}/tampering`);
-  const isUndamaged = nemesis.diskFaults.damagedNodes.size === 0 && intactNodes.length === plan.nodes.length;
+  const isUndamaged = nemesis.diskFaults.damagedNodes.size === 0 && recoverableNodes.length === plan.nodes.length;
   if (!isUndamaged || plan.nodeSettings.voters.length < 3 || random.chance(0.5)) return;
   run.supervisor.pauseRestarts();
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);

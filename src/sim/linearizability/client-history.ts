@@ -137,7 +137,7 @@ export class ClientHistory implements History {
   }
 
   /** Must be called when a write could not be recorded. */
-  markWriteMissed(): void {
+  noteUnrecordedWrite(): void {
     this.#hasAllWrites = false;
   }
 

@@ -130,7 +130,7 @@ interface ActionDefinition<K extends ActionKind> {
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
   readonly perform: (action: Action<K>, executor: ActionContext) => Promise<ActionResult | void> | ActionResult | void;
   /** Set if the action is not recorded as a command of the run. `undo` ignores such actions. */
-  readonly skipsRecording?: true;
+  readonly isOmittedFromCommandLog?: true;
 }
 
 const NODE_LIFECYCLE_ACTION: ActionDefinition<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
@@ -211,7 +211,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
       time.control(action);
       return time.waitForStep();
     },
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
   runFor: {
     format({ ms, until }) {
@@ -223,7 +223,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
       await executor.time.runFor(ms, () => until !== undefined && executor.isConditionMet(until));
       return until && executor.expect(until);
     },
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
   expire: {
     format: ({ keyOrLeaseId }) => `expire ${keyOrLeaseId}`,
@@ -233,7 +233,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   expect: {
     format: ({ condition }) => `expect ${condition.text}`,
     perform: ({ condition }, executor) => executor.expect(condition),
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
   message: {
     format: ({ action, selector }) => `${action} ${formatSelector(selector)}`.trim(),
@@ -260,20 +260,20 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   help: {
     format: () => 'help',
     perform: (_, { testServer }) => ({ text: testServer.listCommands() }),
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
-  undo: { format: () => 'undo', perform: (_, executor) => executor.undo(), skipsRecording: true },
+  undo: { format: () => 'undo', perform: (_, executor) => executor.undo(), isOmittedFromCommandLog: true },
   tour: {
     format: () => 'tour',
     perform() {
       throw new OxideError('bad_request', 'the tour is available only in the interactive demo');
     },
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
   share: {
     format: () => 'share',
     perform: async (_, { time }) => ({ text: await time.share() }),
-    skipsRecording: true,
+    isOmittedFromCommandLog: true,
   },
 };
 
@@ -285,8 +285,8 @@ export function applyWorkloadAction({ isOn, rate }: Action<'workload'>, workload
 }
 
 /** Returns whether the action is left out of the run's recorded commands. `undo` ignores such actions. */
-export function skipsRecording({ kind }: Action): boolean {
-  return ACTIONS[kind].skipsRecording === true;
+export function isOmittedFromCommandLog({ kind }: Action): boolean {
+  return ACTIONS[kind].isOmittedFromCommandLog === true;
 }
 
 /** Formats an action as a command that can be typed. */

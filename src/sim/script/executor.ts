@@ -17,7 +17,7 @@ import {
   formatAction,
   applyWorkloadAction,
   resolveLeader,
-  skipsRecording,
+  isOmittedFromCommandLog,
   performAction,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
@@ -150,7 +150,7 @@ export class Executor implements ActionContext {
    */
   async begin(requestedAction: Action): Promise<{ readonly result: Promise<ActionResult> }> {
     const action = resolveLeader(requestedAction, this.cluster.view().leader);
-    const replay = skipsRecording(action) ? undefined : this.cluster.time?.beginCommand(formatAction(action));
+    const replay = isOmittedFromCommandLog(action) ? undefined : this.cluster.time?.beginCommand(formatAction(action));
     if (replay !== undefined) {
       await replay;
       this.rewindToClockTime();
@@ -205,14 +205,14 @@ export class Executor implements ActionContext {
   }
 
   async reset(): Promise<void> {
-    this.#fullHistory?.markWriteMissed();
+    this.#fullHistory?.noteUnrecordedWrite();
     await (this.#testServer ?? this.cluster).reset();
   }
 
   async expire(keyOrLeaseId: string): Promise<ActionResult> {
     const client = this.#getClient(0, { kind: 'delete' });
     assert(client instanceof StoreClient, 'Expected a client that can revoke leases');
-    this.#fullHistory?.markWriteMissed();
+    this.#fullHistory?.noteUnrecordedWrite();
     await expireLease(keyOrLeaseId, client);
     return { text: '' };
   }

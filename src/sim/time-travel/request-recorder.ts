@@ -55,7 +55,7 @@ export class RequestRecorder {
   begin(request: Request, id = 0): Attempt | undefined {
     const parsedStep = parseStep(request);
     if (parsedStep === undefined) {
-      if (decodeWriteOperation(request) !== undefined) this.#history.markWriteMissed();
+      if (decodeWriteOperation(request) !== undefined) this.#history.noteUnrecordedWrite();
       return undefined;
     }
     const step = { ...parsedStep, request: id };

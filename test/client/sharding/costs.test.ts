@@ -16,7 +16,7 @@ function createShards(): VirtualShards {
 
 /** Creates a client that uses the first digit of a key as its shard number. The client dies after `writesBeforeDeath` writes. */
 function createClient(shards: VirtualShards, name: string, writesBeforeDeath?: number): TwoPhaseCommit {
-  return new TwoPhaseCommit(new Map(shards.createHosts(writesBeforeDeath).entries()), {
+  return new TwoPhaseCommit(new Map(shards.createConnections(writesBeforeDeath).entries()), {
     findShard: ({ start }) => Number(start[0]),
     generateCoordinatorName: () => name,
     clock: shards.clock,

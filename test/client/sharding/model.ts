@@ -4,7 +4,7 @@
  * src/client/sharding/two-phase.ts.
  */
 import type { Clock } from '../../../src/client/clock.ts';
-import type { TransactionHost } from '../../../src/client/transaction.ts';
+import type { StoreConnection } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 import type { Txn } from '../../../src/kv/operation.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
@@ -159,7 +159,7 @@ export class Model {
         return () => undefined;
       },
     };
-    const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])), {
+    const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#createConnection(client, shard)])), {
       findShard: ({ start }) => this.#findShard(start),
       generateCoordinatorName: () => `${name}.${++client.coordinatorCount}`,
       clock,
@@ -214,7 +214,7 @@ export class Model {
     }
   }
 
-  #createHost(client: Client, shard: number): TransactionHost {
+  #createConnection(client: Client, shard: number): StoreConnection {
     const send = (kind: 'read' | 'write', txn: { readonly kind: string }): Promise<ReturnType<ModelShard['run']>> => {
       if (!isTxn(txn)) throw new Error(`Expected a transaction, got ${txn.kind}`);
       return new Promise((resolve, reject) => this.#pending.push({ kind, client, shard, txn, resolve, reject }));

@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
-import type { TransactionHost } from '../../../src/client/transaction.ts';
+import type { StoreConnection } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';
@@ -42,7 +42,7 @@ afterEach(() => {
  */
 async function tryDiscoverShards(
   simulation: VirtualShards,
-  clusters: readonly TransactionHost[],
+  clusters: readonly StoreConnection[],
   list: readonly number[],
 ): Promise<boolean> {
   try {
@@ -64,11 +64,11 @@ test('if a client dies at any step of initializing the shards, the next client c
   for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++) {
     const simulation = new VirtualShards(3, () => 5);
     const elapsedMs = await simulation.run(() =>
-      tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), [0, 1, 2]),
+      tryDiscoverShards(simulation, simulation.createConnections(writesBeforeDeath), [0, 1, 2]),
     );
     didFinish.push(elapsedMs < Infinity);
     expect(
-      await simulation.run(() => discoverShards(simulation.createHosts().toReversed(), simulation.clock)),
+      await simulation.run(() => discoverShards(simulation.createConnections().toReversed(), simulation.clock)),
     ).toBeLessThan(4000);
   }
   expect(didFinish.slice(0, 4)).toEqual([false, false, false, false]);
@@ -84,23 +84,28 @@ test('while one cluster is unreachable, discovery either learns that cluster’s
   for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++)
     for (const downIndex of [0, 1, 2]) {
       const simulation = new VirtualShards(3, () => 5);
-      await simulation.run(() => tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), [0, 1, 2]));
-      const allHosts = simulation.createHosts();
-      const hostsWithOneDown = allHosts.with(downIndex, {
+      await simulation.run(() =>
+        tryDiscoverShards(simulation, simulation.createConnections(writesBeforeDeath), [0, 1, 2]),
+      );
+      const allConnections = simulation.createConnections();
+      const connectionsWithOneDown = allConnections.with(downIndex, {
         query: failAsUnavailable,
         executeOperation: failAsUnavailable,
       });
       let discovered: readonly (readonly [number, unknown])[] | undefined;
       const discoverWithOneDown = async (): Promise<void> => {
-        discovered = [...(await discoverShards(hostsWithOneDown, simulation.clock))];
+        discovered = [...(await discoverShards(connectionsWithOneDown, simulation.clock))];
       };
       await simulation.run(() => discoverWithOneDown().catch(ignoreExpectedError));
       didSucceed.push(discovered !== undefined);
       if (discovered === undefined) continue;
       const compareWithAllUp = async (): Promise<void> => {
-        const shards = [...(await discoverShards(allHosts, simulation.clock))];
+        const shards = [...(await discoverShards(allConnections, simulation.clock))];
         expect(discovered).toEqual(
-          shards.map(([number, host]) => [number, host === allHosts[downIndex] ? expect.any(OxideError) : host]),
+          shards.map(([number, connection]) => [
+            number,
+            connection === allConnections[downIndex] ? expect.any(OxideError) : connection,
+          ]),
         );
       };
       await simulation.run(compareWithAllUp);
@@ -116,14 +121,14 @@ test('concurrent clients agree on the shards, and every cluster stays usable eve
     const runClient = async (): Promise<void> => {
       const list = at(CLUSTER_LISTS, randomBelow(CLUSTER_LISTS.length));
       const writesBeforeDeath = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
-      if (await tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), list))
+      if (await tryDiscoverShards(simulation, simulation.createConnections(writesBeforeDeath), list))
         acceptedLists.push(formatList(list));
     };
     await simulation.run(() => Promise.all([runClient(), runClient(), runClient()]));
     for (const cluster of [0, 1, 2]) {
       const findAcceptedList = async (): Promise<void> => {
         for (const list of [...CLUSTER_LISTS, [cluster, 3]])
-          if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createHosts(), list)))
+          if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createConnections(), list)))
             return void acceptedLists.push(formatList(list));
       };
       await simulation.run(findAcceptedList);

@@ -1,7 +1,7 @@
 /** Runs shards and their clients in one thread and in virtual time. Only requests and sleeps advance the clock. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Clock } from '../../../src/client/clock.ts';
-import type { TransactionHost } from '../../../src/client/transaction.ts';
+import type { StoreConnection } from '../../../src/client/transaction.ts';
 import type { Operation, Query } from '../../../src/kv/operation.ts';
 import { ModelShard } from './model-shard.ts';
 
@@ -32,7 +32,7 @@ export class VirtualShards {
    * Returns the shards as one client sees them.
    * @param writesBeforeDeath the number of writes after which the client dies
    */
-  createHosts(writesBeforeDeath = Infinity): readonly TransactionHost[] {
+  createConnections(writesBeforeDeath = Infinity): readonly StoreConnection[] {
     let writesLeft = writesBeforeDeath;
     return this.#shards.map((shard) => {
       const send = (request: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>

@@ -58,7 +58,7 @@ function createResult(steps: readonly FailureStep[], overrides: Partial<Failure>
       isDown: false,
       timers: node === 2 ? [] : [{ name: 'election', remainingMs: 150 }],
     })),
-    reread: ['A rule'],
+    reread: ['A rule'], // The rules of Figure 2 to read again.
     ...overrides,
   };
   const passed = [{ stage: 1, runs: 1400, faults: ['partitions'] }] as const;

@@ -114,7 +114,7 @@ export class TransferFixture {
 
   /** Restarts the receiving process on the same disk. */
   restartReceiver(): void {
-    this.receiver.clear();
+    this.receiver.suspend();
     this.#receiverStore = new MemoryStore({ fs: this.receiverFs, directory: DIRECTORY });
     this.receiver = this.#createReceiver();
     this.sender.onConnected(RECEIVER, this.nowMs);

@@ -324,7 +324,7 @@ describe('SnapshotReceiver', () => {
       }
       // The garbage collector may not have freed the buffers of the last 4 MiB yet.
       expect(maxGrowthBytes).toBeLessThan(8 * MIB);
-      receiver.clear();
+      receiver.suspend();
     } finally {
       rmSync(directory, { recursive: true });
     }

@@ -65,7 +65,7 @@ describe('the verdict', () => {
 
   test('reports no violation if the writes of other programs are not recorded', () => {
     const history = createHistory();
-    history.markWriteMissed();
+    history.noteUnrecordedWrite();
     recordAll(history, parseHistoryScript('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: ['k'] });
   });
