@@ -16,7 +16,7 @@ import type { ClusterEvent } from './view.ts';
 import { toStartError } from './start-error.ts';
 import type { BaseWorkerConfig } from './worker-handle.ts';
 
-/** `leaseReads` must be the same on all nodes. */
+/** The options of one node. The inherited `leaseReads` setting must be the same on all nodes. */
 export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
   readonly id: number;
   /** The `host:port` that is advertised to peers. */

@@ -71,6 +71,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Why the node is not running. It is empty while the node runs. */
   #reason = '';
   #addresses: NodeAddresses = { clientAddress: '', peerAddress: undefined };
+  /** The epoch time up to which the thread has reported all its events. Events of different nodes are merged up to this time. */
   #eventWatermarkMs = Infinity;
   #status: NodeView['status'];
   #earlyCrashCount = 0;
@@ -105,6 +106,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#isWiped;
   }
 
+  /** The address of the client port. The name is part of the public {@link ClusterNode} interface. */
   get client(): string {
     return this.#addresses.clientAddress;
   }

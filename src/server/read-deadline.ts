@@ -27,8 +27,8 @@ export class ReadDeadline {
   }
 
   /**
-   * Whether a request has stalled or arrives too slowly. Each byte received extends the deadline by a millisecond, up to
-   * `partialRequestMs` after the last chunk.
+   * Whether a request has stalled or arrives too slowly. A request is late if no chunk has arrived for `partialRequestMs`, or if
+   * it has taken longer than `partialRequestMs` plus 1 ms per byte received.
    */
   get isLate(): boolean {
     const startedAtMs = this.#startedAtMs ?? Infinity;

@@ -6,8 +6,10 @@
  *   crash 2 · restart 2
  *   elect 1                    makes n1 the leader, without printing the election
  *   partition 1 2 | 3          cuts every link between the groups
- *   cut SEL · lose SEL         drops matching messages when they are sent;  heal  ends this and every partition
- *   hold SEL · release         holds back matching messages, now and later · releases them
+ *   cut SEL · lose SEL         drops matching messages when they are sent
+ *   heal                       ends every cut, loss and partition
+ *   hold SEL                   holds back matching messages, both in flight and future
+ *   release                    releases the held messages
  *   deliver|drop|duplicate|reverse SEL   acts on the matching messages that are in flight now
  *   run 500ms · run until CONDITION [within 5s]
  *   expect CONDITION

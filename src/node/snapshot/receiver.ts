@@ -73,7 +73,7 @@ export class SnapshotReceiver {
     // A part from a deposed leader is ignored. The Raft core tells that leader the new term.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
     const outcome = findEarlyOutcome(part, view);
-    // The snapshot is being installed, and is not durable yet.
+    // The core has accepted the snapshot, but the snapshot is not durable yet, so `installed` must not be reported yet.
     if (outcome === 'installed' && this.verified !== undefined) return undefined;
     if (outcome !== undefined) return { kind: 'snapshotEnd', term, transferId, outcome };
     const checkpoint = this.#selectCheckpoint(from, part);

@@ -174,9 +174,7 @@ export class Executor implements ActionContext {
     return time;
   }
 
-  /**
-   * Only the test server parses the commands that read this property, so it is never read on an executor without a test server.
-   */
+  /** Used only by test-server commands, which are not available without a test server. */
   get testServer(): TestServerContext {
     return defined(this.#testServer, 'test server');
   }

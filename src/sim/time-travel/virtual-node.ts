@@ -57,6 +57,7 @@ export class VirtualNode implements ClusterNode {
     return this.#isWiped;
   }
 
+  /** The address of the client port. The name is part of the public {@link ClusterNode} interface. */
   get client(): string {
     return this.#context.getClientAddress(this.id);
   }

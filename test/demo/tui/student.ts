@@ -60,7 +60,7 @@ export class Student {
     const { nextAction, text, command } = page;
     expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
-    // `skip` means that the step has not reached its explanation yet: it is waiting for a command or for the cluster.
+    // The page offers "skip" as long as the step is waiting for a command or for the cluster. This student never skips.
     if (nextAction === 'skip')
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
     this.explanations[stepIndex] = `${this.explanations[stepIndex] ?? ''}${text}\n`;
