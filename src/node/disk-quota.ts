@@ -92,7 +92,7 @@ export interface DiskQuotaContext extends EventSink {
   readonly snapshots: { install(snapshot: SnapshotToInstall): void };
   /** Tells how much disk space the next snapshot needs. */
   readonly snapshotter: { readonly neededBytes: number };
-  /** The time of the current turn, which {@link DiskQuota.reportPersisted} advances after a sync. */
+  /** The time of the current turn (event loop iteration), which {@link DiskQuota.reportPersisted} advances after a sync. */
   nowMs: number;
 }
 

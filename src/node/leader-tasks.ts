@@ -26,7 +26,7 @@ const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
 /** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
-/** The maximum number of leases that are revoked in one turn. */
+/** The maximum number of leases that are revoked in one turn (event loop iteration). */
 const LEASES_PER_TURN_MAX = 128;
 
 /** A proposed compaction. Its `index` is known once it is committed. */

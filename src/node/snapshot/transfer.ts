@@ -38,7 +38,7 @@ export interface TransferContext extends EventSink {
   >;
   /** Lets the transfer abort the snapshot that this node is saving. */
   readonly snapshotter: { abort(): void };
-  /** The time of the current turn. */
+  /** The time of the current turn (event loop iteration). */
   readonly nowMs: number;
 }
 

@@ -150,7 +150,7 @@ export class SimNode {
       random,
       ids: random,
       secureRandom: new Random(`${plan.seed}/${plan.id}/${bootId}/secrets`),
-      // A slow sync blocks the thread in the middle of a turn.
+      // A slow sync blocks the thread in the middle of a turn (event loop iteration).
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
         if (this.#bootId === bootId) this.#needsTurn = true;

@@ -29,7 +29,7 @@ export class ConfigChecker {
   }
 
   /**
-   * Checks the configuration of a node after a turn.
+   * Checks the configuration of a node after a turn (event loop iteration).
    *
    * @param previous the previous observation of the node since it started
    * @param hash the hash of the node's log up to the configuration entry, or undefined if that entry is compacted

@@ -88,7 +88,7 @@ export class TraceRecorder {
   /**
    * Records a step of the scheduler if it has changed anything.
    *
-   * @param serverId the server that took a turn in this step, if any
+   * @param serverId the server that took a turn (event loop iteration) in this step, if any
    */
   recordStep(serverId?: number): void {
     this.#record(serverId ?? 'step', undefined);

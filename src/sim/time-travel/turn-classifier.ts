@@ -2,8 +2,8 @@
 import type { HostResult, Observation } from '../engine/host.ts';
 
 /**
- * After an event or a request, a view is stored for every turn during this many milliseconds. That is long enough for a message
- * and its reply.
+ * After an event or a request, a view is stored for every turn (event loop iteration) during this many milliseconds. That is long
+ * enough for a message and its reply.
  */
 const CAPTURE_WINDOW_MS = 12;
 /**

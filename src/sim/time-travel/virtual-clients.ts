@@ -218,7 +218,7 @@ export class VirtualClients {
     return ENDED_WATCH;
   }
 
-  /** Must be called after each turn of a node, so that its watches send their new events. */
+  /** Must be called after each turn (event loop iteration) of a node, so that its watches send their new events. */
   afterTurn(node: number): void {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
