@@ -216,7 +216,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
       return `${prefix}has lost log entries up to ${event.index} that it had acknowledged: ${event.reason}`;
     }
     case 'logRestored':
-      return `votes again: ${event.reason}`;
+      return `may vote again: ${event.reason}`;
     case 'truncate':
       return `truncates its log after ${event.after}: ${event.reason}`;
     case 'reject':

@@ -80,7 +80,7 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   copyDirectory('copy', 'n2');
   const nodeWithLostEntries = startNode(basePort, 2);
   await nodeWithLostEntries.waitForOutput(/has lost log entries up to \d+ that it had acknowledged: reported by n3/);
-  await nodeWithLostEntries.waitForOutput(/votes again: the lost entries are restored/);
+  await nodeWithLostEntries.waitForOutput(/may vote again: the lost entries are restored/);
   await nodeWithLostEntries.stop('SIGTERM');
 
   // Restart n2 normally. Its peers record this restart, so from now on they recognize the copy as outdated and reject it.

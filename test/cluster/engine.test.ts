@@ -84,7 +84,7 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   expect(await client.getText('key 7')).toBe('value 7');
   const hasEvent = (text: string): boolean =>
     events.some((event) => event.node === leader && event.text.includes(text));
-  await until('the node votes again', () => hasEvent('votes again: the lost entries are restored'));
+  await until('the node votes again', () => hasEvent('may vote again: the lost entries are restored'));
   expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
   expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
   await client.set('after', 'all');

@@ -125,7 +125,7 @@ describe.each([
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
     expect(runningNode.getInvariantState().isAbstaining).toBe(false);
-    expect(takeEventLog(network, damagedNode)).toContain('votes again: the lost entries are restored');
+    expect(takeEventLog(network, damagedNode)).toContain('may vote again: the lost entries are restored');
     expectRepaired(network, damagedNode);
     // The node votes again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);

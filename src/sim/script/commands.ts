@@ -107,7 +107,7 @@ export const COMMANDS: readonly CommandDefinition[] = [
   defineTimeCommand('slower', 'slower'),
   defineTimeCommand('faster', 'faster'),
   defineMessageCommand('drop', 'next', 'drop the next message'),
-  defineMessageCommand('hold', 'votes from n1', 'hold back messages, now and later'),
+  defineMessageCommand('hold', 'votes from n1', 'hold back current and future messages'),
   defineMessageCommand('release', '', 'release the held messages'),
   defineMessageCommand('deliver', 'next', 'deliver a message at once'),
   defineMessageCommand('duplicate', 'append n1>n2', 'deliver a message twice'),

@@ -361,17 +361,17 @@ async function applyClusterChange(change: ClusterChange, cluster: InteractiveClu
   const options = { timeoutMs: scaleTimeout(CHANGE_TIMEOUT_MS, cluster) };
   switch (change.kind) {
     case 'add':
-      return `n${(await cluster.addNode(options)).id} votes`;
+      return `n${(await cluster.addNode(options)).id} is now a voter`;
     case 'addLearner':
       return `n${(await cluster.addNode({ ...options, learner: true })).id} is a learner`;
     case 'promote':
       await cluster.promoteNode(change.node, options);
-      return `n${change.node} votes`;
+      return `n${change.node} is now a voter`;
     case 'remove':
       await cluster.removeNode(change.node, options);
       return `n${change.node} is removed; its data stays on disk`;
     case 'replace':
-      return `n${(await cluster.replaceNode(change.node, options)).id} votes in its place`;
+      return `n${(await cluster.replaceNode(change.node, options)).id} replaces n${change.node} as a voter`;
     case 'transfer':
       return `n${(await cluster.transferLeader(change.node, options)).id} leads`;
     case 'snapshot':

@@ -42,10 +42,10 @@ test('actions that do not need virtual time work on a real cluster under load', 
   expect(await run('set color red')).toMatch(/^at index/);
   expect(await run('cas color red blue')).toBe('swapped');
   expect(await run('add learner')).toBe('n4 is a learner');
-  expect(await run('promote n4')).toBe('n4 votes');
+  expect(await run('promote n4')).toBe('n4 is now a voter');
   expect(await run('transfer n4')).toBe('n4 leads');
   expect(await run('remove n1')).toMatch(/^n1 is removed/);
-  expect(await run('replace n2')).toBe('n5 votes in its place');
+  expect(await run('replace n2')).toBe('n5 replaces n2 as a voter');
   expect(await run('snapshot n4')).toMatch(/^the snapshot covers/);
   expect(await run('get color')).toBe('blue');
   expect(await run('del color')).toBe('deleted');
