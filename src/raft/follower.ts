@@ -267,7 +267,7 @@ export class Follower implements RoleState {
     const isRolledBack = configIndex < previousIndex;
     const reason = isRolledBack
       ? `entry ${previousIndex} was truncated, so the members revert to ${describeConfig(config)}`
-      : `received from n${leader}: ${describeConfig(config)}`;
+      : `received from n${leader}; the members are ${describeConfig(config)}`;
     const phase = isRolledBack ? 'rolledBack' : 'appended';
     this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase, reason });
   }

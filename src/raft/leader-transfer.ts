@@ -92,7 +92,7 @@ export class LeaderTransfer {
       kind: 'transfer',
       to: this.target,
       phase: 'aborted',
-      reason: `given up: ${reason}`,
+      reason: `given up because ${reason}`,
     });
     this.target = 0;
     this.deadlineMs = Infinity;

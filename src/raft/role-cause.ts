@@ -50,10 +50,10 @@ export function explainCause(cause: RoleCause): string {
     case 'electionWon': {
       const verb = cause.kind === 'preVoteWon' ? 'would win' : 'won';
       const names = cause.votes.map((id) => `n${id}`).join(' ');
-      return `${verb} term ${cause.term}: votes of ${names} of ${cause.voterCounts.join(' and of ')}`;
+      return `${verb} term ${cause.term} with the votes of ${names} (out of ${cause.voterCounts.join(' and of ')})`;
     }
     case 'splitVote':
-      return `no majority in term ${cause.term}: split or unanswered vote`;
+      return `no majority in term ${cause.term} (split or unanswered vote)`;
     case 'electionLost':
       return `a majority refused term ${cause.term}`;
     case 'higherTerm':

@@ -53,7 +53,7 @@ function findRejection(
   if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from))
     return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
   if (!rules.isUpToDate(message.last, log.last)) {
-    const reason = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;
+    const reason = `the candidate's log is older (${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term})`;
     return { kind: 'logBehind', reason };
   }
   return undefined;

@@ -127,7 +127,7 @@ describe('oxide-kv check', () => {
 
   test('rejects a malformed history, and names the line', async () => {
     const malformedHistory = `${formatHistory(STALE_READ_HISTORY)}\n{"process":1}\n`;
-    const message = 'Cannot read history: line 5: outcome is missing, expected "ok", "fail" or "unknown"';
+    const message = 'Cannot read history at line 5: outcome is missing, expected "ok", "fail" or "unknown"';
     expect(await runCheck(malformedHistory)).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
     const { code, out } = await runCheck(malformedHistory, ['--json']);
     expect(code).toBe(2);

@@ -114,7 +114,7 @@ test('node: a fourth node joins given only the cluster name and one peer address
     await fourth.waitForOutput(/to add it +oxide-kv member add 4/);
     await fourth.waitForOutput(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
     expect(await runInProcess(['member', 'add', '4', getPeerAddress(4)], { env })).toMatchObject({ code: 0 });
-    await fourth.waitForOutput(/the members are n1 n2 n3 n4\n/);
+    await fourth.waitForOutput(/is committed: the members are n1 n2 n3 n4\n/);
     // Stop n1, whose address is the only one that the new node was given. The new node finds the other addresses in the log.
     expect((await nodes.get(1)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     // A newly elected leader rejects the removal until it has heard from the remaining members.
@@ -123,7 +123,7 @@ test('node: a fourth node joins given only the cluster name and one peer address
       async () => (await runInProcess(['member', 'remove', '1'], { env })).code === 0,
     );
     // The message depends on whether the new node has become the leader by now.
-    await fourth.waitForOutput(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
+    await fourth.waitForOutput(/is committed: (?:a majority holds it; )?the members are n2 n3 n4\n/);
     expect(await runInProcess(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: getClientAddress(4) } })).toMatchObject({
       out: 'v',
     });

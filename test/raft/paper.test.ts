@@ -230,7 +230,7 @@ describe('§5.2 leader election', () => {
     });
     expect(emittedEvents.at(-1)).toMatchObject({
       to: 'candidate',
-      reason: 'would win term 1: votes of n1 n3 n2 of 5',
+      reason: 'would win term 1 with the votes of n1 n3 n2 (out of 5)',
     });
   });
 

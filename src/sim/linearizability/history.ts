@@ -99,7 +99,7 @@ export class HistoryError extends Error {
   readonly line: number;
 
   constructor(line: number, reason: string) {
-    super(`Cannot read history: line ${line}: ${reason}`);
+    super(`Cannot read history at line ${line}: ${reason}`);
     this.line = line;
   }
 }

@@ -131,7 +131,7 @@ describe('parseHistory() rejects', () => {
     const error = catchError(() => parseText(`${validLine}\n\n${line}\n${validLine}`));
     expect(error).toBeInstanceOf(HistoryError);
     expect(error).toMatchObject({ line: 3 });
-    expect(String(error)).toContain(`HistoryError: Cannot read history: line 3: ${reason}`);
+    expect(String(error)).toContain(`HistoryError: Cannot read history at line 3: ${reason}`);
   });
 
   test('bytes that are not UTF-8', () => {
@@ -153,7 +153,7 @@ describe('parseHistory() rejects', () => {
       reader.push(encodeUtf8(validLine));
       reader.finish();
     });
-    expect(error).toMatchObject({ line: 3, message: `Cannot read history: line 3: ${reason}` });
+    expect(error).toMatchObject({ line: 3, message: `Cannot read history at line 3: ${reason}` });
   });
 
   test('more steps than the limit', () => {
