@@ -7,7 +7,7 @@ import { useMoreIterations } from './support/iterations.ts';
 const FILES = [
   'net/http2/hpack',
   'net/codec',
-  'net/http2/broken',
+  'net/http2/fuzz',
   'net/http2/flow',
   'net/limits',
   'net/protobuf',
