@@ -15,7 +15,7 @@ const LEVEL = `# Away with n1
 # hint: Who is in the way?
 # why: n1 was silent.
 run until leader n1
-# you
+# solution
 crash n1
 run until leader n2
 `;

@@ -376,7 +376,7 @@ test('lesson FILE serves the page, and prints the link to the level', async () =
   const lesson = new CliProcess(['lesson', '-', '--port', '0']);
   const headers =
     '# Away\n# cluster: 3 nodes, seed 1\n# tools: crash\n# text: Go.\n# goal: leader n2\n# hint: No.\n# why: So.\n';
-  lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
+  lesson.child.stdin.end(`${headers}run until leader\n# solution\ncrash n1\n`);
   const [, page = '', fragment = ''] = await lesson.waitForOutput(/(http:\S+)#(\S+)/);
   expect(await (await fetch(page)).text()).toContain('data-classroom');
   expect((await parseLevelFragment(fragment)).title).toBe('Away');

@@ -1,6 +1,6 @@
 /**
  * Parses levels. The text of a level consists of headers (`# name: value`), the commands that set up the cluster (the prelude),
- * the line `# you`, and the commands of the solution. Scripts use the same commands, so a level also runs as a script.
+ * the line `# solution`, and the commands of the solution. Scripts use the same commands, so a level also runs as a script.
  */
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
@@ -48,7 +48,7 @@ interface Line {
   readonly lineNumber: number;
 }
 
-const REQUIRED_HEADERS = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
+const REQUIRED_HEADERS = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'solution'] as const;
 const OPTIONAL_HEADERS = [
   'broken',
   'extensions',
@@ -57,13 +57,13 @@ const OPTIONAL_HEADERS = [
   'question',
   'answer',
   'try',
-  'close',
-  'rule',
+  'near-miss',
+  'reference',
 ] as const;
 const HEADERS = [...REQUIRED_HEADERS, ...OPTIONAL_HEADERS];
 type HeaderName = (typeof HEADERS)[number];
 /** The part of a level that a line belongs to: a header, the prelude or the solution. */
-type Part = HeaderName | 'prelude' | 'solution';
+type Part = HeaderName | 'preludeCommands' | 'solutionCommands';
 
 /** The maximum length of a level's text. The limit is needed because a level may come from an untrusted link. */
 export const LEVEL_CHARACTERS_MAX = 20_000;
@@ -100,7 +100,7 @@ export function parseLevel(source: string): Level {
   if (missingHeader !== undefined)
     throw new ScriptFailure(
       lines.length,
-      `The line "# ${missingHeader}${missingHeader === 'you' ? '' : ': …'}" is missing`,
+      `The line "# ${missingHeader}${missingHeader === 'solution' ? '' : ': …'}" is missing`,
     );
   const mutantNames = MUTANTS.map(({ name }) => name);
   const [mutantName] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
@@ -120,17 +120,17 @@ export function parseLevel(source: string): Level {
     extensions: [...new Set(extensions)],
     text: getValues('text').join(' '),
     explanation: getValues('why').join(' '),
-    paperSection: getValues('rule').join(' '),
+    paperSection: getValues('reference').join(' '),
     hints: getValues('hint'),
     allowedCommands: getLines('tools').flatMap(splitList).map(parseAllowedCommand),
     goals: getLines('goal').map(validateGoal),
     wrongAttempts: getLines('try').map(parseWrongAttempt),
-    nearMisses: getLines('close').map(parseNearMiss),
-    prelude: getLines('prelude').map(validateCommand),
-    solution: getLines('solution').map(validateCommand),
+    nearMisses: getLines('near-miss').map(parseNearMiss),
+    prelude: getLines('preludeCommands').map(validateCommand),
+    solution: getLines('solutionCommands').map(validateCommand),
     lineNumbers: {
-      prelude: getLineNumbers('prelude'),
-      solution: getLineNumbers('solution'),
+      prelude: getLineNumbers('preludeCommands'),
+      solution: getLineNumbers('solutionCommands'),
       goals: getLineNumbers('goal'),
       wrongAttempts: getLineNumbers('try'),
     },
@@ -147,10 +147,10 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
     if (i === 0 || !/^\S/.test(text)) continue;
     const lineNumber = i + 1;
     const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
-    const commandPart = parts.has('you') ? 'solution' : 'prelude';
+    const commandPart = parts.has('solution') ? 'solutionCommands' : 'preludeCommands';
     const part = text.startsWith('#') ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS) : commandPart;
     const value = header === undefined ? text : rest.trim();
-    if (value === '' && part !== 'you') throw createSyntaxError(lineNumber, `${part}: …`);
+    if (value === '' && part !== 'solution') throw createSyntaxError(lineNumber, `${part}: …`);
     parts.set(part, [...(parts.get(part) ?? []), { value, lineNumber }]);
   }
   return parts;
@@ -159,12 +159,16 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
 function checkPrelude({ nodes, prelude }: Level, lineNumber: number): void {
   if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
-    throw new ScriptFailure(lineNumber, `At most ${NODES_MAX} nodes are allowed, including those added before "# you"`);
+    throw new ScriptFailure(
+      lineNumber,
+      `At most ${NODES_MAX} nodes are allowed, including those added before "# solution"`,
+    );
   // A `run until` counts with its full timeout, because its condition may never hold.
   const preludeMs = prelude
     .map(parseAction)
     .reduce((sum, action) => sum + (action.kind === 'runFor' ? action.ms : 0), 0);
-  if (preludeMs > PRELUDE_MS_MAX) throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# you"');
+  if (preludeMs > PRELUDE_MS_MAX)
+    throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# solution"');
 }
 
 /** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
@@ -218,7 +222,7 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
     return createQuestion(questions.map(({ value }) => value).join(' '), ...choices);
   throw new ScriptFailure(
     firstLine.lineNumber,
-    `A prediction needs "# question: …" and 2 to ${ANSWERS_MAX} lines "# answer: …", exactly one of which ends with "(right)"`,
+    `A question needs a "# question: …" line and 2 to ${ANSWERS_MAX} "# answer: …" lines, exactly one of which ends with "(right)"`,
   );
 }
 
@@ -247,10 +251,10 @@ function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
   };
 }
 
-/** Parses the value of a near-miss header, which has the form `condition; condition => feedback`. */
+/** Parses the value of a `# near-miss` header, which has the form `condition; condition => feedback`. */
 function parseNearMiss({ value, lineNumber }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '') throw createSyntaxError(lineNumber, 'close: leader n2; copies 2 => What is still missing.');
+  if (text === '') throw createSyntaxError(lineNumber, 'near-miss: leader n2; copies 2 => What is still missing.');
   return {
     conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, lineNumber })),
     text,

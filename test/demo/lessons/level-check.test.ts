@@ -15,14 +15,14 @@ const LEVEL_SOURCE = `# A new leader
 # goal: leader n2
 # hint: Fire a timer.
 # try: crash n3 => n1 still leads.
-# close: leader n3; x = 1 => n3 timed out first.
+# near-miss: leader n3; x = 1 => n3 timed out first.
 # question: Who leads term 2?
 # answer: n1
 # answer: n2 (right)
 # why: It had the highest term.
 run until leader n1
 run 70ms
-# you
+# solution
 timeout n2
 run 50ms
 `;
@@ -69,15 +69,15 @@ test.each([
   ],
   ['n1 n3 first', 'n1 n1 first', 'line 2: Write it like this'],
   ['leader n3;', 'leder n3;', 'line 8: There is no condition "leder n3"'],
-  [' => n3 timed out first.', '', 'line 8: Write it like this: # close'],
-  [' (right)', '', 'line 9: A prediction needs'],
-  ['answer: n1', 'answer: n1 (right)', 'line 9: A prediction needs'],
-  ['# question: Who leads term 2?', '', 'line 10: A prediction needs'],
+  [' => n3 timed out first.', '', 'line 8: Write it like this: # near-miss'],
+  [' (right)', '', 'line 9: A question needs'],
+  ['answer: n1', 'answer: n1 (right)', 'line 9: A question needs'],
+  ['# question: Who leads term 2?', '', 'line 10: A question needs'],
 ])('rejects a level in which %j is replaced by %j', (original, replacement, expectedMessage) => {
   expect(() => parseLevel(LEVEL_SOURCE.replace(original, replacement))).toThrow(expectedMessage);
 });
 
-test('finds a near miss (a `# close` line) only while all its conditions hold', async () => {
+test('finds a near miss (a `# near-miss` line) only while all its conditions hold', async () => {
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
   expect(findNearMissFeedback(level, executor)).toBeUndefined();
@@ -93,22 +93,22 @@ test.each([
   ['run 70ms', 'crash n7', 'The level cannot be played: line 14: "crash n7": there is no n7'],
   ['run 70ms', 'run until leader n3 within 1s', 'line 14: "run until leader n3 within 1s": Expected leader n3'],
   ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the student does anything'],
-  ['# you', '# you\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
-  ['# you', '# you\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
+  ['# solution', '# solution\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
+  ['# solution', '# solution\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
   ['timeout n2', 'crash n3', 'The solution fails: goal "leader n2" (line 5) is not met: n1 leads term 1'],
   [
     'timeout n2',
     'run until candidate within 1s',
     'line 16: "run until candidate within 1s": after 1000 ms, found no candidate',
   ],
-  ['# you', '# you\nheal', 'line 16: "heal": "# tools" does not offer this command'],
-  ['# you', '# you\ncrash n3', 'Without "crash n3" (line 16), the solution solves the level'],
+  ['# solution', '# solution\nheal', 'line 16: "heal": "# tools" does not offer this command'],
+  ['# solution', '# solution\ncrash n3', 'Without "crash n3" (line 16), the solution solves the level'],
   ['run 70ms', 'add learner\nrun 300ms\ntransfer n4', 'cannot be played: line 16: "transfer n4": Node 4 is a learner'],
   ['run 70ms', 'hold vote n1>n7', 'line 14: "hold vote n1>n7": there is no n7'],
   ['timeout n2', 'add learner\nrun 300ms\ntransfer n4', 'fails: line 18: "transfer n4": Node 4 is a learner'],
   ['try: crash n3', 'try: crash n2; crash n3; remove n3', 'line 7: "remove n3": '],
-  ['# you', '# you\ncrash n3\nset x 1 via n3', 'The solution fails: line 17: "set x 1 via n3": '],
-  ['# you', '# you\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
+  ['# solution', '# solution\ncrash n3\nset x 1 via n3', 'The solution fails: line 17: "set x 1 via n3": '],
+  ['# solution', '# solution\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The wrong attempt "timeout n2" (line 7) solves the level'],

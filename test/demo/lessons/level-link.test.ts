@@ -12,7 +12,7 @@ const LEVEL_SOURCE = `# Away with n1
 # hint: Who is in the way?
 # why: n1 was silent.
 run until leader n1
-# you
+# solution
 crash n1
 run until leader n2
 `;
@@ -42,13 +42,13 @@ test.each([
   ['a misspelled command', LEVEL_SOURCE.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
   ['too much text', `${LEVEL_SOURCE}# text: ${'x'.repeat(20_000)}`, 'at most 20000 characters'],
   ['a decompression bomb', 'x'.repeat(10_000_000), 'is incomplete or too long'],
-  ['too long a run', LEVEL_SOURCE.replace('# you', 'run 11m\n# you'), 'ten minutes'],
+  ['too long a run', LEVEL_SOURCE.replace('# solution', 'run 11m\n# solution'), 'ten minutes'],
   [
     'too long a wait for a condition',
-    LEVEL_SOURCE.replace('# you', 'run until leader n3 within 9h\n# you'),
+    LEVEL_SOURCE.replace('# solution', 'run until leader n3 within 9h\n# solution'),
     'ten minutes',
   ],
-  ['too many nodes', LEVEL_SOURCE.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
+  ['too many nodes', LEVEL_SOURCE.replace('# solution', `${'add\n'.repeat(9)}# solution`), 'At most 9 nodes'],
 ])('a link with %s is rejected with the reason', async (_, source, reason) => {
   await expect(parseLevelFragment(forgeFragment(source))).rejects.toThrow(new RegExp(reason));
 });

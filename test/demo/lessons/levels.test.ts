@@ -74,7 +74,7 @@ const LEVEL_SOURCE = `# Two kings, again
 # why: n1 sleeps.
 run until leader n1
   0.329 n1 candidate ⇒ leader in term 1
-# you
+# solution
 freeze n1
 run until two leaders
 `;
@@ -110,8 +110,8 @@ describe('parseLevel()', () => {
   test.each([
     ['# Two kings, again', 'Two kings', 'line 1: Begin with the title'],
     ['# hint:', '# hnt:', 'line 9: There is no header "hnt": did you mean "hint"?'],
-    ['# you', '# yuo', 'line 14: There is no header "yuo": did you mean "you"?'],
-    ['# you', '', 'line 16: The line "# you" is missing'],
+    ['# solution', '# soluton', 'line 14: There is no header "soluton": did you mean "solution"?'],
+    ['# solution', '', 'line 16: The line "# solution" is missing'],
     ['n1 n2 first', 'n4 first', 'line 2: Write it like this: # cluster: 5 nodes'],
     ['any-log-wins', 'any-log-win', 'line 4: There is no broken rule "any-log-win": did you mean "any-log-wins"?'],
     ['one entry each', 'few', 'line 3: Write it like this: # messages: one entry each'],

@@ -27,7 +27,7 @@ const CUSTOM_LEVEL = `# Away with n1
 # hint: Select it.
 # why: It is down now.
 run until leader n1
-# you
+# solution
 crash n1`;
 
 /** This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock. */

@@ -8,7 +8,7 @@ export const FINAL_LEVEL = `# Try to break it
 # hint: Safety does not depend on timing. You can make the cluster unavailable, but that violates no safety property.
 # hint: We know of no solution.
 # why: You have found a bug in this implementation. Please share this run and send us the link, which replays everything that you did.
-# rule: Raft, Figure 3
+# reference: Raft, Figure 3
 run until leader n1
 run 100ms
-# you`;
+# solution`;

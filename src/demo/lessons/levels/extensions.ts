@@ -20,9 +20,9 @@ export const EXTENSION_LEVELS: readonly string[] = [
 # hint: Let time run until n5 is a candidate. Then heal the network.
 # try: heal => n5 got a heartbeat before its election timeout elapsed, and simply caught up.
 # why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. No safety property is violated, but the cluster commits no writes until it has elected a leader again. The next level prevents this.
-# rule: Ongaro's thesis §9.6
+# reference: Ongaro's thesis §9.6
 ${N5_IS_ISOLATED}
-# you
+# solution
 run until candidate
 heal
 run until follower n1`,
@@ -39,10 +39,10 @@ run until follower n1`,
 # hint: No majority has granted the PreVote of n5, so it is still in term 1.
 # hint: Heal the network, and let time run.
 # why: A PreVote changes no term and no vote. n5 never got a majority for one, so it stayed in term 1. It returned as a follower and caught up, and n1 led without interruption.
-# rule: Ongaro's thesis §9.6
+# reference: Ongaro's thesis §9.6
 ${N5_IS_ISOLATED}
 run 2s
-# you
+# solution
 heal
 run until equal`,
   `# Check-quorum
@@ -55,10 +55,10 @@ run until equal`,
 # hint: As in "Two leaders, two terms", isolate n1, and let time run.
 # try: isolate n5 => Three followers still respond. With n1, they are a majority.
 # why: No majority responded for an election timeout, so n1 stepped down, still in term 1. Its clients can now look for another leader instead of waiting. This helps availability only: a paused leader cannot step down, so reads still need a majority.
-# rule: Ongaro's thesis §6.2
+# reference: Ongaro's thesis §6.2
 run until leader n1
 run 100ms
-# you
+# solution
 isolate n1
 run until follower n1`,
   `# One broken link
@@ -70,10 +70,10 @@ run until follower n1`,
 # hint: Cut the link from n1 to n2, and let time run.
 # try: cut n2>n1 => n1 misses the replies of n2, but n2 still gets its heartbeats.
 # why: The others voted for n2, although they had just heard from a working leader. A server that was removed from the cluster gets no heartbeats either, and can depose one leader after another in this way. The next level prevents this.
-# rule: Raft §6
+# reference: Raft §6
 run until leader n1
 run 100ms
-# you
+# solution
 cut n1>n2
 run until leader n2`,
   `# Leader stickiness
@@ -89,10 +89,10 @@ run until leader n2`,
 # hint: n2 must miss its heartbeats, while the others still get theirs.
 # hint: Cut the link from n1 to n2, and let time run.
 # why: The others neither voted for n2 nor adopted its term. If n1 really fails, they vote as usual, since no election begins before the minimum timeout. But n2 would still depose n1 with its reply to a heartbeat, once the link heals. So the real store combines this with pre-vote and check-quorum.
-# rule: Raft §6, thesis §4.2.3
+# reference: Raft §6, thesis §4.2.3
 run until leader n1
 run 100ms
-# you
+# solution
 cut n1>n2
 run until n2 in term 3`,
 ];

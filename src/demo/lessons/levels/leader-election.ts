@@ -11,10 +11,10 @@ export const ELECTION_LEVELS: readonly string[] = [
 # try: crash n2 => n1 still leads, and the others still get its heartbeats. And a crashed server cannot become a candidate.
 # try: crash n3 => A crashed follower causes no election. The others still get their heartbeats.
 # why: No server saw the crash. n2 only noticed that the heartbeats had stopped. It became a **candidate**, began a new term, and won the votes of a **majority**.
-# rule: Raft §5.2
+# reference: Raft §5.2
 run until leader n1
 run 100ms
-# you
+# solution
 crash n1
 run until leader n2`,
   `# Two leaders, two terms
@@ -28,10 +28,10 @@ run until leader n2`,
 # try: crash n1 => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
 # try: isolate n2 => n2 becomes a candidate, but gets no vote except its own.
 # why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
-# rule: Raft §5.2
+# reference: Raft §5.2
 run until leader n1
 run 100ms
-# you
+# solution
 isolate n1
 run until two leaders`,
   `# No majority
@@ -50,10 +50,10 @@ run until two leaders`,
 # try: crash n1; crash n2 => The other three are still a majority, and elect a leader.
 # try: crash n3; crash n4; crash n5 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
 # why: The last two servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the other three might have a leader of their own. Without a majority, Raft stays safe but is **unavailable**.
-# rule: Raft §5.2
+# reference: Raft §5.2
 run until leader n1
 run 100ms
-# you
+# solution
 crash n1
 crash n4
 crash n5
@@ -68,7 +68,7 @@ run until term 4`,
 # hint: While time is stopped, make n2 and n5 time out. Then let time run.
 # try: timeout n2 => n2 had no rival, and its log was up-to-date, so it won.
 # why: Each server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
-# rule: Raft §5.2
+# reference: Raft §5.2
 run until leader n1
 run 100ms
 slow n2>n4 40ms
@@ -81,7 +81,7 @@ slow n5>n2 40ms
 slow n5>n3 40ms
 crash n1
 run 10ms
-# you
+# solution
 timeout n2
 timeout n5
 run until split vote`,

@@ -10,12 +10,12 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
 # try: set x 1 via n1; run until ok; isolate n1 => The entry was committed before you isolated n1. Every later leader has it.
 # try: isolate n1; set x 1 via n1; heal => n1 was still the leader when the network healed, so it replicated the entry and committed it.
-# close: write committed => That write is committed, so every later leader has it. Keep the next one away from the followers.
+# near-miss: write committed => That write is committed, so every later leader has it. Keep the next one away from the followers.
 # why: The new leader put its **no-op**, the empty entry with which our leaders begin a term (§8), at the same index. The two entries conflicted, so n1 deleted its own. Your write was never committed, and you were never told that it succeeded.
-# rule: Raft §5.3
+# reference: Raft §5.3
 run until leader n1
 run 100ms
-# you
+# solution
 isolate n1
 set x 1 via n1
 run until leader n2
@@ -32,16 +32,16 @@ run until lost`,
 # hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
 # try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
 # try: set x 1 via n1; crash n1 => n1 crashed before it sent the entry to any follower, so no later leader has it.
-# close: ok => The client got its response. Write again, and do not let n1 respond.
+# near-miss: ok => The client got its response. Write again, and do not let n1 respond.
 # why: n1 crashed before it could respond. The new leader had the entry, and applied it once the no-op of its own term was committed. A client that simply retries might have its command applied twice, so clients give each command a serial number.
-# rule: Raft §8
+# reference: Raft §8
 run until leader n1
 run 100ms
 slow n2>n1 200ms
 slow n3>n1 200ms
 slow n4>n1 200ms
 slow n5>n1 200ms
-# you
+# solution
 set x 1 via n1
 run until copies 5
 crash n1
@@ -56,9 +56,9 @@ run until write committed`,
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
 # try: heal => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
-# close: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
+# near-miss: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
 # why: n1 had no entry that matched prevLogIndex and prevLogTerm. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
-# rule: Raft §5.3
+# reference: Raft §5.3
 run until leader n1
 set x 1 via n1
 run 100ms
@@ -69,7 +69,7 @@ set y 3 via n1
 run until leader n2
 set x 4 via n2
 run 100ms
-# you
+# solution
 timeout n3
 run until leader n3
 heal
@@ -84,15 +84,15 @@ run until equal`,
 # hint: Heal the network, wait until n5 has the entry, and then make n5 time out.
 # try: heal; timeout n5 => All four refused: their logs end with the same term as that of n5, and are longer.
 # try: timeout n5 => The RequestVotes of n5 reach nobody while it is isolated.
-# close: candidate n5; n5 lacks entry 2 of term 1 => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
+# near-miss: candidate n5; n5 lacks entry 2 of term 1 => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
 # why: n5 could win only when its log was at least as **up-to-date** as those of a majority. Every majority includes a server with each committed entry. So a new leader already has all of them: this is **Leader Completeness**.
-# rule: Raft §5.4.1
+# reference: Raft §5.4.1
 run until leader n1
 run 100ms
 isolate n5
 set x 1 via n1
 run until ok
-# you
+# solution
 heal
 run until copies 5
 timeout n5
@@ -107,11 +107,11 @@ run until leader n5`,
 # hint: Isolate n1, read from it, and let time run until the client gives up.
 # try: get x via n1 => n1 exchanged heartbeats with a majority, which proved that it still led. Then it returned 1.
 # why: The others might have elected a leader and committed \`x=2\`. Returning 1 would then violate **linearizability**: a read must see every write that completed before it began. So a leader exchanges heartbeats with a majority before it responds to a read.
-# rule: Raft §8
+# reference: Raft §8
 run until leader n1
 set x 1 via n1
 run 100ms
-# you
+# solution
 isolate n1
 get x via n1
 run until refused`,

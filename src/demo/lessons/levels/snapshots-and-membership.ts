@@ -12,7 +12,7 @@ export const SNAPSHOT_AND_MEMBERSHIP_LEVELS: readonly string[] = [
 # try: restart n5 => n1 still had the entries, and sent them with AppendEntries.
 # try: snapshot n2; run 100ms; restart n5 => n2 discarded its own entries, but the leader n1 still had them.
 # why: n1 had discarded the next entry that n5 needed, so it sent **InstallSnapshot**. A snapshot covers only committed entries. It keeps the index and term of the last one, \`lastIncludedIndex\` and \`lastIncludedTerm\`, for the consistency check of the next AppendEntries.
-# rule: Raft §7
+# reference: Raft §7
 run until leader n1
 run 100ms
 crash n5
@@ -22,7 +22,7 @@ set y 2 via n1
 run until ok
 set x 3 via n1
 run 100ms
-# you
+# solution
 snapshot n1
 run 100ms
 restart n5
@@ -39,7 +39,7 @@ run until equal`,
 # try: restart n3 => n1 and n3 are a majority of the old configuration, but not of the new one.
 # try: restart n4 => n1 and n4 are a majority of the new configuration, but not of the old one.
 # why: Servers cannot all switch at the same moment. In a direct switch, n2 and n3 could elect one leader under the old configuration, and n1 and n4 another under the new one. **Joint consensus** needs both majorities. Only after committing it does the leader append the new configuration.
-# rule: Raft §6
+# reference: Raft §6
 run until leader n1
 run 100ms
 replace n3
@@ -48,7 +48,7 @@ crash n2
 crash n3
 crash n4
 run 100ms
-# you
+# solution
 restart n2
 run until committed 4`,
 ];

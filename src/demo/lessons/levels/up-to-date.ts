@@ -11,13 +11,13 @@ export const UP_TO_DATE_LEVELS: readonly string[] = [
 # hint: Isolate n3 and write. After the response, crash n1 and heal the network.
 # try: set x 2 via n1; run until ok; crash n1 => The new leader has \`x=2\`, because it received the entry like everyone else. Keep the entry away from it.
 # try: isolate n3; set x 2 via n1; run until ok; heal => n1 still leads, and sends n3 the entry that it missed. n3 has to win an election before that.
-# close: n1 committed 3; n3 lacks entry 3 of term 1 => The entry at index 3 is committed, and n3 lacks it. Now n3 has to win an election, with the vote of n2.
+# near-miss: n1 committed 3; n3 lacks entry 3 of term 1 => The entry at index 3 is committed, and n3 lacks it. Now n3 has to win an election, with the vote of n2.
 # why: n2 had the committed entry, and still voted for a candidate without it. Entries flow only from leaders to followers, so a leader cannot fetch an entry that it lacks, and overwrites that entry instead.
-# rule: Raft §5.4.1: a voter denies its vote if its own log is more up-to-date than the candidate’s
+# reference: Raft §5.4.1: a voter denies its vote if its own log is more up-to-date than the candidate’s
 run until leader n1
 set x 1 via n1
 run 100ms
-# you
+# solution
 isolate n3
 set x 2 via n1
 run until ok
@@ -38,9 +38,9 @@ run 2s`,
 # hint: Crash n2, restart n1, and let time run.
 # try: restart n1 => n2 still leads, and overwrites the three uncommitted entries of n1. Now n1’s log is no longer the longest.
 # try: crash n2 => n3 alone is not a majority. Which other server could be a candidate?
-# close: n1 has entry 2 of term 2 => n1’s log has been repaired, so it has every committed entry. Go back, and keep n2 from reaching it.
+# near-miss: n1 has entry 2 of term 2 => n1’s log has been repaired, so it has every committed entry. Go back, and keep n2 from reaching it.
 # why: A leader without a majority can append any number of entries, so length alone proves nothing. n3’s log ended in term 2 and n1’s in term 1, so n3 should have refused. Length decides only between logs that end in the same term.
-# rule: Raft §5.4.1: the log whose last entry has the later term is more up-to-date
+# reference: Raft §5.4.1: the log whose last entry has the later term is more up-to-date
 run until leader n1
 run 100ms
 isolate n1
@@ -53,7 +53,7 @@ heal
 set y 1 via n2
 run 100ms
 clock n3 slow
-# you
+# solution
 crash n2
 restart n1
 run 3s`,
@@ -67,17 +67,17 @@ run 3s`,
 # hint: n1 needs an entry of its own at index 2. An isolated leader still appends what clients send it.
 # hint: Send a write to n1. Once it is in n1’s log, heal the network and let time run.
 # try: heal => n1 had no entry at index 2, so it rejected the first AppendEntries even here. Then the leader sent it both entries.
-# close: n1 has entry 2 of term 2 => n1 has received n3’s entry at index 2, so the logs match. Go back, and give n1 a different entry there first.
-# close: leader n1; n1 has entry 2 of term 1 => n1 and n3 differ at index 2, which Log Matching allows, because the terms differ. Now n3 has to lead, and send n1 the entry after it.
+# near-miss: n1 has entry 2 of term 2 => n1 has received n3’s entry at index 2, so the logs match. Go back, and give n1 a different entry there first.
+# near-miss: leader n1; n1 has entry 2 of term 1 => n1 and n3 differ at index 2, which Log Matching allows, because the terms differ. Now n3 has to lead, and send n1 the entry after it.
 # why: n3 sent \`prevLogIndex\` 2 and \`prevLogTerm\` 2. n1 had an entry of term 1 there, and appended after it anyway. The consistency check is the induction step of Log Matching: a follower extends its log only where it already matches the leader’s.
-# rule: Raft §5.3: a follower refuses new entries unless it has the preceding entry, with the same index and term
+# reference: Raft §5.3: a follower refuses new entries unless it has the preceding entry, with the same index and term
 run until leader n1
 run 100ms
 isolate n1
 run until n3 has entry 2 of term 2
 crash n2
 run 10ms
-# you
+# solution
 set x 1 via n1
 run until n1 has entry 2 of term 1
 heal
