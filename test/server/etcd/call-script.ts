@@ -6,7 +6,8 @@
  *   Put token=x {key: "a"}     makes a call with the gRPC metadata `token: x`
  *   head Status {}             shows the revision in the header of the response, and nothing else
  *   Watch {create_request: …}  sends a message on a stream; a script has one stream per method
- *   hear 2 · hear 3 events     waits for that many more responses (or events) on the stream that was used last
+ *   receive 2                  waits for that many more responses on the stream that was used last
+ *   receive 3 events           waits for that many more events on that stream
  *   begin A Lock {name: …}     starts a call in the background and names it A
  *   end A · cancel A           `end` waits for the response of that call, and `cancel` cancels the call
  *   until 2 {key: "a"}         repeats a range request until it returns that many keys
@@ -44,7 +45,7 @@ export class CallScript {
   /** Runs one command, and returns the formatted response. */
   async run(command: string): Promise<string> {
     const [verb = '', ...rest] = command.split(' ');
-    if (verb === 'hear') return await this.#receive(Number(rest[0]), rest[1] === 'events');
+    if (verb === 'receive') return await this.#receive(Number(rest[0]), rest[1] === 'events');
     if (verb === 'head') {
       const [method = ''] = rest;
       return this.#formatRevision(await callMethod(this.#client, method, this.#parseRequest(rest.slice(1).join(' '))));

@@ -9,9 +9,9 @@
  *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
  *   set a=1 b=2                  puts these keys one after the other, and prints nothing
  *   begin A watch a              starts a command in the background and names it A
- *   say A progress               writes a line to the standard input of command A
+ *   stdin A progress             writes a line to the standard input of command A
  *   until A PATTERN              waits until the command has printed a match of the pattern
- *   seen A · end A · stop A      `seen` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
+ *   output A · end A · stop A    `output` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
  *   wait PATTERN get a           repeats a command until it prints a match of the pattern
  *
  * Blank lines divide a script into blocks, and each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
@@ -95,13 +95,13 @@ export class EtcdctlScript {
       case 'begin':
         this.#backgroundCommands.set(name, this.#start(rest));
         return '';
-      case 'say':
+      case 'stdin':
         this.#getCommand(name).child.stdin.write(`${this.#expandPlaceholders(rest)}\n`);
         return '';
       case 'until':
         await this.#getCommand(name).waitForOutput(new RegExp(rest), TIMEOUT_MS);
         return '';
-      case 'seen':
+      case 'output':
         return this.#formatOutput(this.#getCommand(name));
       case 'end':
         return this.#formatOutput(await this.#getCommand(name).stop('SIGINT'));
