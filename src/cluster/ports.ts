@@ -102,9 +102,10 @@ export class ClientPorts {
     const { port } = reservation;
     const clientAddress = formatAddress({ host, port });
     const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, clientAddress };
+    // The `probes` option is the address at which node 1 serves health checks and metrics. The other nodes use the next ports.
     const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');
-    const probes = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
-    this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes }) });
+    const probeAddress = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
+    this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes: probeAddress }) });
     return undefined;
   }
 }

@@ -8,7 +8,7 @@
 import { CorruptionAlarmError } from '../lib/errors.ts';
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 
 const ALARM_FILE = 'contradiction.json';
 
@@ -18,13 +18,13 @@ const ALARM_FILE = 'contradiction.json';
  * @throws StorageError
  */
 export function writeCorruptionAlarm(fs: FileSystem, directory: string, reason: string): void {
-  writeSealedJson(fs, directory, ALARM_FILE, { why: reason });
+  writeChecksummedJson(fs, directory, ALARM_FILE, { why: reason });
 }
 
 /** Returns the reason of the recorded alarm, or undefined if there is none. */
 export function readCorruptionAlarm(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${ALARM_FILE}`;
-  return fs.exists(path) ? readSealedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
+  return fs.exists(path) ? readChecksummedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
 }
 
 /** @throws CorruptionAlarmError if an alarm is recorded; the message names the remedy */

@@ -15,7 +15,7 @@ import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { listSegmentNumbers } from '../storage/wal/recovery.ts';
-import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 import { type WalDamage, type TruncationPoint, findDamage, quarantineDamage } from '../storage/wal/damage.ts';
 import type { WalRecord } from '../storage/wal/segment.ts';
 import { Wal, type OpenWalResult } from '../storage/wal/wal.ts';
@@ -206,13 +206,13 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
 
 function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, truncateAt }: LossFile): void {
   const index = Number.isFinite(lostLog.index) ? { index: lostLog.index } : {};
-  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lostLog.term, vote, ...truncateAt });
+  writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term: lostLog.term, vote, ...truncateAt });
 }
 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   const path = `${directory}/${LOSS_FILE}`;
   if (!fs.exists(path)) return undefined;
-  const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, LOSS_FILE_VALIDATOR);
+  const { index = Infinity, term, vote, segment, offset } = readChecksummedJson(fs, path, LOSS_FILE_VALIDATOR);
   const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
   return { lostLog: { index, term }, vote, truncateAt: truncationPoint };
 }

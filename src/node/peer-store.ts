@@ -10,20 +10,20 @@ import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { StorageError } from '../lib/errors.ts';
 import { type Validator, expectList, expectNatural, expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 
 const FILE_NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
 /** The data directory of a member, as identified by its hello. */
-export interface PeerDirectory extends BootId {
+export interface DirectoryIdentity extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly addedAtIndex: LogIndex;
   /** A wiped directory gets a new id. */
   readonly dataDirectoryId: string;
 }
 
-/** A {@link PeerDirectory} with the keys that it has in `peers.json`. */
+/** A {@link DirectoryIdentity} with the keys that it has in `peers.json`. */
 interface StoredPeer {
   readonly id: NodeId;
   readonly since: LogIndex;
@@ -55,7 +55,7 @@ export const PEERS_FILE_VALIDATOR: Validator<{
 export class PeerStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
-  readonly #peerDirectories: Map<NodeId, PeerDirectory>;
+  readonly #identities: Map<NodeId, DirectoryIdentity>;
   /** The initial voters of the cluster, which never change. The list is empty on a node that was added later. */
   readonly initialMembers: readonly NodeId[];
 
@@ -69,9 +69,9 @@ export class PeerStore {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${FILE_NAME}`;
-    const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
+    const fileContents = fs.exists(path) ? readChecksummedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
     this.initialMembers = fileContents?.founders ?? initialMembers.toSorted((a, b) => a - b);
-    this.#peerDirectories = new Map(fileContents?.peers.map((peer) => [peer.id, fromStoredPeer(peer)]));
+    this.#identities = new Map(fileContents?.peers.map((peer) => [peer.id, fromStoredPeer(peer)]));
     if (fileContents === undefined) this.#write();
   }
 
@@ -79,32 +79,32 @@ export class PeerStore {
    * Returns the directory of the member that was added at index `addedAtIndex`, or undefined if that member has not connected
    * yet.
    */
-  getDirectory(id: NodeId, addedAtIndex: LogIndex): PeerDirectory | undefined {
-    const peerDirectory = this.#peerDirectories.get(id);
-    return peerDirectory?.addedAtIndex === addedAtIndex ? peerDirectory : undefined;
+  getDirectory(id: NodeId, addedAtIndex: LogIndex): DirectoryIdentity | undefined {
+    const identity = this.#identities.get(id);
+    return identity?.addedAtIndex === addedAtIndex ? identity : undefined;
   }
 
   /** The members whose directory is known. */
   get recordedPeers(): readonly NodeId[] {
-    return [...this.#peerDirectories.keys()];
+    return [...this.#identities.keys()];
   }
 
   /** Records a member's directory durably. If the write throws StorageError, nothing is recorded. */
-  record(id: NodeId, peerDirectory: PeerDirectory): void {
-    const previousDirectory = this.#peerDirectories.get(id);
-    this.#peerDirectories.set(id, peerDirectory);
+  record(id: NodeId, identity: DirectoryIdentity): void {
+    const previousDirectory = this.#identities.get(id);
+    this.#identities.set(id, identity);
     try {
       this.#write();
     } catch (error) {
-      if (previousDirectory === undefined) this.#peerDirectories.delete(id);
-      else this.#peerDirectories.set(id, previousDirectory);
+      if (previousDirectory === undefined) this.#identities.delete(id);
+      else this.#identities.set(id, previousDirectory);
       throw error;
     }
   }
 
   /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
-  updateBootId(id: NodeId, peerDirectory: PeerDirectory): void {
-    this.#peerDirectories.set(id, peerDirectory);
+  updateBootId(id: NodeId, identity: DirectoryIdentity): void {
+    this.#identities.set(id, identity);
     try {
       this.#write();
     } catch (error) {
@@ -114,21 +114,21 @@ export class PeerStore {
 
   /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
-    for (const id of this.#peerDirectories.keys()) if (!members.includes(id)) this.#peerDirectories.delete(id);
+    for (const id of this.#identities.keys()) if (!members.includes(id)) this.#identities.delete(id);
   }
 
   #write(): void {
-    const peers = [...this.#peerDirectories].map(([id, peerDirectory]) => toStoredPeer(id, peerDirectory));
-    writeSealedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.initialMembers, peers });
+    const peers = [...this.#identities].map(([id, identity]) => toStoredPeer(id, identity));
+    writeChecksummedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.initialMembers, peers });
   }
 }
 
-function fromStoredPeer({ since, incarnation, generation, age, run }: StoredPeer): PeerDirectory {
+function fromStoredPeer({ since, incarnation, generation, age, run }: StoredPeer): DirectoryIdentity {
   return { addedAtIndex: since, dataDirectoryId: incarnation, bootCount: generation, progressCounter: age, runId: run };
 }
 
-function toStoredPeer(id: NodeId, directory: PeerDirectory): StoredPeer {
-  const { addedAtIndex, dataDirectoryId, bootCount, progressCounter, runId } = directory;
+function toStoredPeer(id: NodeId, identity: DirectoryIdentity): StoredPeer {
+  const { addedAtIndex, dataDirectoryId, bootCount, progressCounter, runId } = identity;
   return {
     id,
     since: addedAtIndex,

@@ -11,7 +11,7 @@
  */
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
-import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 import { type LogOptions, quarantineLog } from './log-damage.ts';
 
 const DAMAGE_FILE = 'damage.json';
@@ -23,7 +23,7 @@ const ENGINE_DIRECTORIES = ['snapshots', 'lsm'] as const;
 export function readRecordedDamage(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${DAMAGE_FILE}`;
   if (!fs.exists(path)) return undefined;
-  return readSealedJson(fs, path, expectFields({ why: expectText() })).why;
+  return readChecksummedJson(fs, path, expectFields({ why: expectText() })).why;
 }
 
 /** Records damage durably, so that the next start quarantines the data. */
@@ -31,7 +31,7 @@ export function recordDamage(fs: FileSystem, directory: string, reason: string):
   const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
   if (fs.exists(quarantinePath)) for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
-  writeSealedJson(fs, directory, DAMAGE_FILE, { why: reason });
+  writeChecksummedJson(fs, directory, DAMAGE_FILE, { why: reason });
 }
 
 /**

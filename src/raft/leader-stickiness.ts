@@ -66,11 +66,15 @@ export class LeaderStickiness {
   /**
    * Returns why this replica must not vote now, or undefined if it may.
    *
-   * @param roleContactMs the last time at which this replica, in its current role, knew that a leader was alive
+   * @param contactInCurrentRoleMs the last time at which this replica, in its current role, knew that a leader was alive
    * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
-  findReasonNotToVote(roleContactMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {
+  findReasonNotToVote(
+    contactInCurrentRoleMs: number,
+    term: Term,
+    transfer: LeaderRound | undefined,
+  ): string | undefined {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
     if (nowMs < this.#noVoteUntilMs) {
@@ -79,8 +83,8 @@ export class LeaderStickiness {
     const lastHeardRound = { term: this.#term, round: this.#round };
     if (transfer !== undefined && rules.canBypassLease({ term, transfer, lastHeardRound })) return undefined;
     const leaderContactMs = leaseReads
-      ? rules.lastLeaderContactMs({ roleContactMs, anyContactMs: this.#lastContactMs })
-      : roleContactMs;
+      ? rules.lastLeaderContactMs({ contactInCurrentRoleMs, contactInAnyRoleMs: this.#lastContactMs })
+      : contactInCurrentRoleMs;
     if (!rules.hasLiveLeader({ nowMs, leaderContactMs, electionMs })) return undefined;
     return `heard from the leader ${Math.round(nowMs - leaderContactMs)} ms ago`;
   }

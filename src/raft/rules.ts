@@ -158,10 +158,10 @@ export interface Rules {
 
   /**
    * Returns when a voter last heard from a live leader. The voter must not vote for an election timeout after that time, even if
-   * its role or term changes, since the leader's lease may rely on this promise (thesis §6.4.1). `roleContactMs` is the last
-   * contact in the current role, and `anyContactMs` the last in any role.
+   * its role or term changes, since the leader's lease may rely on this promise (thesis §6.4.1). `contactInCurrentRoleMs` is the last
+   * contact in the current role, and `contactInAnyRoleMs` the last in any role.
    */
-  lastLeaderContactMs(state: { readonly roleContactMs: number; readonly anyContactMs: number }): number;
+  lastLeaderContactMs(state: { readonly contactInCurrentRoleMs: number; readonly contactInAnyRoleMs: number }): number;
 
   /** A lease is based only on rounds that began after the last transfer of leadership. */
   canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
@@ -267,7 +267,8 @@ export const RULES: Rules = {
     term === transfer.term + 1 &&
     (lastHeardRound.term < transfer.term ||
       (lastHeardRound.term === transfer.term && lastHeardRound.round <= transfer.round)),
-  lastLeaderContactMs: ({ roleContactMs, anyContactMs }) => Math.max(roleContactMs, anyContactMs),
+  lastLeaderContactMs: ({ contactInCurrentRoleMs, contactInAnyRoleMs }) =>
+    Math.max(contactInCurrentRoleMs, contactInAnyRoleMs),
   canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
   leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
   noVoteUntilAfterRestart: ({ isFirstStart, nowMs, electionMs }) => (isFirstStart ? -Infinity : nowMs + electionMs),

@@ -13,7 +13,7 @@ import { StorageError, getErrorCode } from '../lib/errors.ts';
 import { expectBoolean, expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
 import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
 import type { FileSystem } from './fs.ts';
-import { readSealedJson, writeSealedJson } from './sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from './checksummed-json.ts';
 import type { EngineKind } from './version-engine.ts';
 
 /** The node that a data directory belongs to. */
@@ -96,7 +96,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
   if (!fs.exists(file)) return undefined;
-  const fields = readSealedJson(fs, file, IDENTITY_VALIDATOR);
+  const fields = readChecksummedJson(fs, file, IDENTITY_VALIDATOR);
   if (fields.witness === true)
     throw new StorageError(
       `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${fields.nodeId} from the cluster with the version that wrote it, and delete the directory`,
@@ -109,7 +109,7 @@ function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory' } = options;
   const dataDirectoryId = options.createDirectoryId();
   syncAncestors(fs, path);
-  writeSealedJson(fs, path, IDENTITY_NAME, {
+  writeChecksummedJson(fs, path, IDENTITY_NAME, {
     cluster,
     nodeId,
     incarnation: dataDirectoryId,

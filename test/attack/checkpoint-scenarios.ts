@@ -10,7 +10,7 @@ import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { removeOrphansOrClose } from '../support/remove-orphans.ts';
+import { removeOrphansClosingOnError } from '../support/remove-orphans.ts';
 import { type Scenario, Oracle, Violation } from './oracle.ts';
 import { formatContents, writeVersionBatch } from './versions.ts';
 
@@ -58,7 +58,9 @@ function createLsmKind(manifestEditBytesMax: number): StoreKind {
   return {
     name: 'tree',
     open: (fs) =>
-      removeOrphansOrClose(new LsmStore({ fs, directory: DIRECTORY, options: TINY_LSM_OPTIONS, manifestEditBytesMax })),
+      removeOrphansClosingOnError(
+        new LsmStore({ fs, directory: DIRECTORY, options: TINY_LSM_OPTIONS, manifestEditBytesMax }),
+      ),
     describeLeftovers: (store, names) => {
       const { stats } = store.engine;
       let tableCount = 0;

@@ -334,10 +334,13 @@ test('node: three processes form a cluster, and two of them continue without the
 });
 
 describe('demo without a terminal', () => {
-  test.each([[[]], [['--simulated']]])(
-    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %j',
-    markLongIfTitleMatches(/\[\]/),
-    async (options) => {
+  test.each([
+    ['real', []],
+    ['simulated', ['--simulated']],
+  ])(
+    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %s cluster',
+    markLongIfTitleMatches(/real cluster/),
+    async (_, options) => {
       const port = String(await findFreePorts(1));
       const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
       await demo.waitForOutput(/leader/);

@@ -13,7 +13,7 @@ import {
   leaveJointConfig,
 } from '../../src/raft/membership.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
-import { writeSealedJson } from '../../src/storage/sealed-json.ts';
+import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { getStride } from '../support/iterations.ts';
 import { createHello, createDisk } from './solo.ts';
@@ -362,7 +362,7 @@ describe('Handshakes', () => {
     { founders: [1], peers: [{ ...peerRecord, run: undefined }] },
   ])('rejects a peers.json with invalid fields: %j', (fields) => {
     const fs = createDurableDisk();
-    writeSealedJson(fs, 'data', 'peers.json', fields);
+    writeChecksummedJson(fs, 'data', 'peers.json', fields);
     expect(() => openHandshakes(fs)).toThrow(CorruptionError);
   });
 

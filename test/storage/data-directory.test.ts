@@ -10,7 +10,7 @@ import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/s
 import type { DataDirectoryOptions } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { writeSealedJson } from '../../src/storage/sealed-json.ts';
+import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { getStride } from '../support/iterations.ts';
 import { failNthCall } from '../support/disk-faults.ts';
@@ -29,9 +29,9 @@ function open(fs: FileSystem, overrides: Partial<DataDirectoryOptions> = {}): Da
 }
 
 /** Returns the text of a checksummed JSON file with these fields. */
-function formatSealedJson(fields: Readonly<Record<string, unknown>>): string {
+function formatChecksummedJson(fields: Readonly<Record<string, unknown>>): string {
   const fs = new CrashFileSystem();
-  writeSealedJson(fs, '.', 'file', fields);
+  writeChecksummedJson(fs, '.', 'file', fields);
   return toLatin1(fs.peekFile('file'));
 }
 
@@ -118,12 +118,16 @@ describe('DataDirectory', () => {
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [
-        formatSealedJson({ cluster: 'demo', nodeId: '1', incarnation: 'x' }),
+        formatChecksummedJson({ cluster: 'demo', nodeId: '1', incarnation: 'x' }),
         CorruptionError,
         /nodeId is "1", expected/,
       ],
-      [formatSealedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }), CorruptionError, /cluster is 7, expected text/],
-      [formatSealedJson({ cluster: 'demo', nodeId: 1 }), CorruptionError, /incarnation is missing, expected text/],
+      [
+        formatChecksummedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }),
+        CorruptionError,
+        /cluster is 7, expected text/,
+      ],
+      [formatChecksummedJson({ cluster: 'demo', nodeId: 1 }), CorruptionError, /incarnation is missing, expected text/],
       ['{"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['\xff', CorruptionError, /it is not UTF-8 text$/],
     ];

@@ -12,7 +12,7 @@ import { crc32 } from '../../src/lib/crc32.ts';
 import { expectObject } from '../../src/lib/validate.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { readSealedJson, writeSealedJson } from '../../src/storage/sealed-json.ts';
+import { readChecksummedJson, writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 
@@ -31,8 +31,8 @@ describe('a newer format', () => {
   test('is rejected in node.json and peers.json', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('data');
-    writeSealedJson(fs, 'data', 'node.json', { format: 9 });
-    expect(() => readSealedJson(fs, 'data/node.json', expectObject)).toThrow(
+    writeChecksummedJson(fs, 'data', 'node.json', { format: 9 });
+    expect(() => readChecksummedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
         'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 3; upgrade oxide-kv',
       ),

@@ -123,7 +123,7 @@ export class NodeNetwork {
     this.#inProcessHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
-      plan: { ...DEFAULT_PLAN, ...plan, voters, seed: String(seed), raft },
+      nodeSettings: { ...DEFAULT_PLAN, ...plan, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
       timing: {
         turnMs: 0.05,

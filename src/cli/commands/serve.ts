@@ -172,13 +172,13 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
       `Option --${inapplicableOption} does nothing with --test: that cluster is simulated in memory`,
     );
   const port = args.integer('client-port', { min: 0, max: 65_535 }, 2379);
-  const probes = tryParseAddress(parseProbeAddress(args).probes ?? '');
+  const probeAddress = tryParseAddress(parseProbeAddress(args).probes ?? '');
   const options: TestServerOptions = {
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
     isTimeStopped: isTimeStopped(args, context.env),
     listen: expandAddress({ host, port, ...parseConnectionLimit(args), ...readServerTls(args) }).map((address, i) =>
-      i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
+      i === 0 && probeAddress !== undefined ? { ...address, probes: expandAddress(probeAddress) } : address,
     ),
   };
   const { out } = context;

@@ -56,7 +56,7 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const deadlineMs = performance.now() + (args.durationMs('wait') ?? 0);
-    const shouldCheckReadiness = args.has('node') || args.has('wait');
+    const shouldCheckReadiness = isHealthCheck(args) || args.has('wait');
     const clusters = parseClusters(args, context.env);
     const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
     const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
@@ -106,8 +106,13 @@ function createStatusJson(statuses: readonly EndpointStatus[]): object {
   return { leader: findLeaderId(statuses) ?? null, nodes };
 }
 
+/** With `--node`, the command checks the health of the given endpoints only, and does not discover the other members. */
+function isHealthCheck(args: Args): boolean {
+  return args.has('node');
+}
+
 function chooseAttemptTimeoutMs(args: Args): number {
-  const defaultMs = args.has('node') ? HEALTH_TIMEOUT_MS : RESPONSE_TIMEOUT_MS;
+  const defaultMs = isHealthCheck(args) ? HEALTH_TIMEOUT_MS : RESPONSE_TIMEOUT_MS;
   const timeoutMs = args.has('timeout') ? parseTimeoutMs(args) : defaultMs;
   return args.has('wait') ? Math.min(ATTEMPT_TIMEOUT_MS, timeoutMs) : timeoutMs;
 }
@@ -140,7 +145,7 @@ async function queryCluster(
   while (endpoints.length > 0 && queriedEndpoints.size < ENDPOINTS_MAX) {
     for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
     statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
-    if (args.has('node')) break;
+    if (isHealthCheck(args)) break;
     const respondedIds = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
     const discoveredEndpoints = statuses.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
@@ -149,7 +154,7 @@ async function queryCluster(
     );
     endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
   }
-  return args.has('node') ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
+  return isHealthCheck(args) ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
 }
 
 /**
@@ -233,13 +238,12 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
   return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }
 
-/**
- * Labels for the `storage` field of a status. `short` means that the node has run out of a resource other than disk space, such
- * as file descriptors.
- */
+/** The `storage` value of a node that has run out of a resource other than disk space, such as file descriptors. */
+const RESOURCE_EXHAUSTED = 'short';
+/** Labels for the `storage` field of a status. */
 const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['full', 'disk full'],
-  ['short', 'cannot write'],
+  [RESOURCE_EXHAUSTED, 'cannot write'],
 ]);
 
 function formatState(node: EndpointStatus): string {

@@ -8,7 +8,7 @@ import { readIdentity } from '../../storage/data-directory.ts';
 import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
-import { SEALED_FORMAT, readSealedJson } from '../../storage/sealed-json.ts';
+import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
 import { PEERS_FILE_VALIDATOR } from '../../node/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/corruption-alarm.ts';
 import { readRecordedDamage } from '../../node/state-loss.ts';
@@ -59,7 +59,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   // the log are then ignored, because unknown records would look like damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
-    fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
+    fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
@@ -75,7 +75,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {
     path,
-    format: identity === undefined ? undefined : SEALED_FORMAT,
+    format: identity === undefined ? undefined : JSON_FILE_FORMAT,
     identity: identity && {
       cluster: identity.cluster,
       nodeId: identity.nodeId,

@@ -131,7 +131,7 @@ export class Run {
       const atMs = Math.min(recording.position.atMs, playthrough.commands[0]?.atMs ?? playthrough.endMs);
       const actions = recording.actions.filter((each) => each.position.atMs <= atMs);
       const hash = atMs === recording.position.atMs ? recording.position.hash : '';
-      await this.#cluster.playSharedRun({
+      await this.#cluster.playRecordedRun({
         ...recording,
         actions,
         position: { ...recording.position, atMs, hash },

@@ -1,7 +1,7 @@
 /** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
+import { decodeRun, type RecordedRun } from '../../sim/time-travel/run-text.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/lesson-names.ts';
 import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
@@ -19,7 +19,7 @@ export interface Scene {
   readonly isRuleRestored?: true;
   readonly lesson: LessonSetup;
   /** A run that belongs to no lesson, such as one from the dashboard. It is played instead of the lesson's prelude (its setup script). */
-  readonly recording?: SharedRun;
+  readonly recording?: RecordedRun;
 }
 
 /** The student's commands, and how long the run lasts. Together with a scene they determine the run. */
@@ -52,7 +52,7 @@ const FREE_PLAY: LessonSetup = {
 };
 
 /**
- * Returns the scene that a fragment names, and the shared run if the fragment contains one.
+ * Returns the scene that a fragment names, and the recorded run if the fragment contains one.
  * @throws OxideError that says what is wrong with the link
  */
 export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
@@ -62,23 +62,23 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     : fragment.split(RUN_SEPARATOR, 2);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
-  const sharedRun = await decodeRun(runText);
-  const commands = sharedRun.actions.flatMap(({ action, position }) =>
+  const recordedRun = await decodeRun(runText);
+  const commands = recordedRun.actions.flatMap(({ action, position }) =>
     action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
   );
-  const endMs = sharedRun.position.atMs;
+  const endMs = recordedRun.position.atMs;
   if (commands.length > COMMANDS_MAX || endMs > RUN_MS_MAX)
     throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
   if (!isRunWithoutScene)
     return {
-      scene: sharedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
+      scene: recordedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
       sharedPlaythrough: { commands, endMs },
     };
   const { extensions: _, ...freePlay } = FREE_PLAY;
-  const { position: _end, ...runSetup } = sharedRun;
+  const { position: _end, ...runSetup } = recordedRun;
   const lesson = { ...freePlay, ...runSetup, title: 'A shared run' };
   return {
-    scene: { ...scene, urlFragment: fragment, lesson, recording: sharedRun },
+    scene: { ...scene, urlFragment: fragment, lesson, recording: recordedRun },
     sharedPlaythrough: { commands: [], endMs },
   };
 }

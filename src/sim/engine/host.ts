@@ -56,7 +56,7 @@ export type HostCall =
   /** Starts the node from its disk. `bootId` counts the node's starts. */
   | {
       readonly kind: 'start';
-      readonly plan: SimNodeSettings;
+      readonly settings: SimNodeSettings;
       readonly bootId: number;
       readonly nowMs: number;
       readonly clockRate: number;

@@ -98,7 +98,7 @@ export class Scheduler {
     },
   });
   readonly #nodes: ScheduledNodes;
-  readonly #plan: Omit<SimNodeSettings, 'id'>;
+  readonly #nodeSettings: Omit<SimNodeSettings, 'id'>;
   readonly #getRaftOverrides: ((id: NodeId) => SimNodeSettings['raft']) | undefined;
   readonly #timing: NodeTiming;
   readonly #host: NodeHost;
@@ -114,10 +114,10 @@ export class Scheduler {
   /** The constructor does not start any node. The caller is responsible for closing the host. */
   constructor(options: {
     readonly nodes: readonly NodeId[];
-    readonly plan: Omit<SimNodeSettings, 'id'>;
-    /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
+    readonly nodeSettings: Omit<SimNodeSettings, 'id'>;
+    /** Seeds the nodes' own randomness. Default: derived from the seed in `nodeSettings`. */
     readonly nodeSeed?: string;
-    /** Returns the Raft settings in which a node differs from the plan. By default all nodes are alike. */
+    /** Returns the Raft settings in which a node differs from `nodeSettings`. By default all nodes are alike. */
     readonly getRaftOverrides?: (id: NodeId) => SimNodeSettings['raft'];
     readonly timing: NodeTiming;
     readonly quality: LinkQuality;
@@ -127,10 +127,10 @@ export class Scheduler {
     /** Boot ids begin above this value, so that they exceed those of earlier runs on the same disks. Default: 0. */
     readonly bootIdOffset?: number;
   }) {
-    const { nodes, plan, quality } = options;
-    const { seed } = plan;
+    const { nodes, nodeSettings, quality } = options;
+    const { seed } = nodeSettings;
     this.#nodes = new ScheduledNodes(seed, options.bootIdOffset ?? 0);
-    this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
+    this.#nodeSettings = { ...nodeSettings, seed: options.nodeSeed ?? `${seed}/node` };
     this.#getRaftOverrides = options.getRaftOverrides;
     this.#timing = options.timing;
     this.#host = options.host;
@@ -264,7 +264,7 @@ export class Scheduler {
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
       kind: 'start',
-      plan: this.#buildPlan(node),
+      settings: this.#buildNodeSettings(node),
       bootId: node.bootId,
       nowMs,
       clockRate: node.clock.rate,
@@ -279,11 +279,11 @@ export class Scheduler {
     return node.isUp;
   }
 
-  #buildPlan({ id, joinedLater }: ScheduledNode): SimNodeSettings {
-    const { voters, raft } = this.#plan;
+  #buildNodeSettings({ id, joinedLater }: ScheduledNode): SimNodeSettings {
+    const { voters, raft } = this.#nodeSettings;
     const isInitialMember = voters.includes(id) && !joinedLater;
     return {
-      ...this.#plan,
+      ...this.#nodeSettings,
       id,
       voters: isInitialMember ? voters : [],
       raft: { ...raft, ...this.#getRaftOverrides?.(id) },

@@ -124,32 +124,32 @@ export class SimNode {
     return this.#buildUpResult();
   }
 
-  #start({ plan, bootId, nowMs, clockRate }: StartCall): void {
+  #start({ settings, bootId, nowMs, clockRate }: StartCall): void {
     assert(this.#node === undefined, 'The node is already running');
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
     const { dataDirectoryId } = openDataDirectory({
       fs: this.fs,
       path: DATA_DIRECTORY,
-      cluster: plan.cluster,
-      nodeId: plan.id,
-      engine: plan.storage.kind,
-      createDirectoryId: () => `n${plan.id}-${bootId}`,
+      cluster: settings.cluster,
+      nodeId: settings.id,
+      engine: settings.storage.kind,
+      createDirectoryId: () => `n${settings.id}-${bootId}`,
     });
-    const { rules, safetyHooks } = this.#mutantRegistry(plan.mutantName);
-    const random = new Random(`${plan.seed}/${plan.id}/${bootId}`);
+    const { rules, safetyHooks } = this.#mutantRegistry(settings.mutantName);
+    const random = new Random(`${settings.seed}/${settings.id}/${bootId}`);
     const env = {
       fs: this.fs,
       transport: {
         send: (to: NodeId, envelopes: readonly Envelope[]) => this.#send(bootId, to, envelopes),
       },
       openStore: (fs: FileSystem, path: string) => {
-        this.#store = openStore({ fs, directory: path, choice: plan.storage });
+        this.#store = openStore({ fs, directory: path, choice: settings.storage });
         return this.#store;
       },
       random,
       ids: random,
-      secureRandom: new Random(`${plan.seed}/${plan.id}/${bootId}/secrets`),
+      secureRandom: new Random(`${settings.seed}/${settings.id}/${bootId}/secrets`),
       // A slow sync blocks the thread in the middle of a turn (event loop iteration).
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
@@ -157,7 +157,7 @@ export class SimNode {
       },
       flushReplies: () => undefined,
     };
-    const node = new Node(env, { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId }, nowMs);
+    const node = new Node(env, { ...settings, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId }, nowMs);
     this.#node = node;
     this.#observer = new NodeObserver(node);
     this.#needsTurn = true;

@@ -92,7 +92,7 @@ class Simulation implements RunState, SchedulerObserver {
     const scheduler = new Scheduler({
       ...plan,
       ...options,
-      plan: nodeSettings,
+      nodeSettings,
       getRaftOverrides,
       quality,
       host,

@@ -87,7 +87,9 @@ export class HarnessCluster {
     });
     this.#run = run;
     this.time = index === 0 ? new VirtualTime({ run, onChange: () => undefined }) : at(clusters, 0).time;
-    this.clients = new VirtualClients(this, this.time, (id, wake) => host.node(id).node?.createDetachedWatches(wake));
+    this.clients = new VirtualClients(this, this.time, (id, wake) =>
+      host.node(id).node?.createCallerDrivenWatches(wake),
+    );
     for (const node of ids) run.perform({ kind: 'start', node, bootMs: 0 });
     this.#catchUp();
   }

@@ -163,15 +163,15 @@ function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
   const currentValues = decodeCurrentValues(compiled, deadEnd.currentValueIds);
   const orderText =
     deadEnd.order.length === 0 ? 'First' : `The longest valid prefix is ${formatLineNumbers(deadEnd.order)}. Next`;
-  const [firstPending, ...otherPending] = deadEnd.pendingIndexes;
-  const contradictions = deadEnd.pendingIndexes.map((index) => {
-    const subject = otherPending.length === 0 ? 'it' : formatLineNumber(index);
+  const [firstEligible, ...otherEligible] = deadEnd.eligibleIndexes;
+  const contradictions = deadEnd.eligibleIndexes.map((index) => {
+    const subject = otherEligible.length === 0 ? 'it' : formatLineNumber(index);
     return `${subject} ${describeContradiction(compiled, index, currentValues)}`;
   });
   const nextText =
-    firstPending !== undefined && otherPending.length === 0
-      ? formatLineNumber(firstPending)
-      : `one of ${formatLineNumbers(deadEnd.pendingIndexes)}`;
+    firstEligible !== undefined && otherEligible.length === 0
+      ? formatLineNumber(firstEligible)
+      : `one of ${formatLineNumbers(deadEnd.eligibleIndexes)}`;
   const initialStateText = initialState === 'unknown' ? '. This holds for any initial values' : '';
   return `No order fits. ${orderText} must be ${nextText}, but ${contradictions.join('; ')}${initialStateText}`;
 }

@@ -141,40 +141,40 @@ export class FailedStateCache {
    * Whether the current state is known to fail. That is the case if the same state has failed before while at least the same
    * uncertain operations were still available.
    */
-  has(earliestEnd: number, pendingIndexes: readonly number[]): boolean {
-    const entries = this.#entries.get(this.#hash(earliestEnd, pendingIndexes));
-    return entries?.some((entry) => this.#covers(entry, earliestEnd, pendingIndexes)) === true;
+  has(earliestEnd: number, eligibleIndexes: readonly number[]): boolean {
+    const entries = this.#entries.get(this.#hash(earliestEnd, eligibleIndexes));
+    return entries?.some((entry) => this.#covers(entry, earliestEnd, eligibleIndexes)) === true;
   }
 
   /**
    * Stores the current state as failed. `linearizedUncertainIndexes` lists the uncertain operations that have been linearized.
    */
-  add(earliestEnd: number, pendingIndexes: readonly number[], linearizedUncertainIndexes: readonly number[]): void {
+  add(earliestEnd: number, eligibleIndexes: readonly number[], linearizedUncertainIndexes: readonly number[]): void {
     if (this.#wordCount > CACHE_WORDS_MAX) return;
     const entry = Int32Array.from([
       earliestEnd,
-      pendingIndexes.length,
-      ...pendingIndexes,
+      eligibleIndexes.length,
+      ...eligibleIndexes,
       ...this.#currentValueIds,
       ...linearizedUncertainIndexes,
     ]);
     this.#wordCount += entry.length + ENTRY_OVERHEAD_WORDS;
-    const hash = this.#hash(earliestEnd, pendingIndexes);
+    const hash = this.#hash(earliestEnd, eligibleIndexes);
     const entries = this.#entries.get(hash);
     if (entries === undefined) this.#entries.set(hash, [entry]);
     else entries.push(entry);
   }
 
-  #hash(earliestEnd: number, pendingIndexes: readonly number[]): number {
+  #hash(earliestEnd: number, eligibleIndexes: readonly number[]): number {
     let hash = this.#valuesHash ^ mixBits(earliestEnd);
-    for (const index of pendingIndexes) hash = mixBits(hash ^ index);
+    for (const index of eligibleIndexes) hash = mixBits(hash ^ index);
     return hash;
   }
 
-  #covers(entry: Int32Array, earliestEnd: number, pendingIndexes: readonly number[]): boolean {
-    if (entry[0] !== earliestEnd || entry[1] !== pendingIndexes.length) return false;
+  #covers(entry: Int32Array, earliestEnd: number, eligibleIndexes: readonly number[]): boolean {
+    if (entry[0] !== earliestEnd || entry[1] !== eligibleIndexes.length) return false;
     let offset = 2;
-    for (const index of pendingIndexes) if (entry[offset++] !== index) return false;
+    for (const index of eligibleIndexes) if (entry[offset++] !== index) return false;
     for (const valueId of this.#currentValueIds) if (entry[offset++] !== valueId) return false;
     for (; offset < entry.length; offset++) if (this.#linearizedFlags[at(entry, offset)] === 0) return false;
     return true;

@@ -45,7 +45,7 @@ export interface DeadEnd {
    * The indexes of the operations that could come next according to their times. None of them is possible with the current
    * values.
    */
-  readonly pendingIndexes: readonly number[];
+  readonly eligibleIndexes: readonly number[];
   /** The value id of each key after that order. */
   readonly currentValueIds: readonly number[];
 }
@@ -102,7 +102,7 @@ class Search {
   readonly #linearizedUncertainIndexes: number[] = [];
   #steps = 0;
   #nextPollStep = 0;
-  deepestDeadEnd: DeadEnd = { order: [], pendingIndexes: [], currentValueIds: [] };
+  deepestDeadEnd: DeadEnd = { order: [], eligibleIndexes: [], currentValueIds: [] };
 
   constructor(
     { operations, initialValueIds, positionCount }: CompiledHistory,
@@ -133,7 +133,7 @@ class Search {
       }
       if (this.#isExhaustive) this.#recordDeadEnd(state);
       if (!state.isKnownToFail)
-        this.#failedStates.add(state.earliestEnd, state.pendingIndexes, this.#linearizedUncertainIndexes);
+        this.#failedStates.add(state.earliestEnd, state.eligibleIndexes, this.#linearizedUncertainIndexes);
       this.#leaveState(state);
       state = stateStack.pop();
       if (state === undefined) return { kind: 'violation', steps: this.#steps };
@@ -159,17 +159,17 @@ class Search {
    */
   #enterState(): SearchState | undefined {
     const orderLengthAtEntry = this.#order.length;
-    const pendingIndexes: number[] = [];
+    const eligibleIndexes: number[] = [];
     const remaining = this.#remainingOperations;
     let position = remaining.getFirst();
     for (; !remaining.isEnd(position); position = remaining.getNext(position)) {
       const index = remaining.getOperationIndexAt(position);
       const operation = at(this.#operations, index);
       if (operation.isReadOnly && this.#isPossible(operation.instructions)) this.#linearize(index, operation);
-      else pendingIndexes.push(index);
+      else eligibleIndexes.push(index);
     }
     if (remaining.isEmpty) return undefined;
-    const candidates = pendingIndexes.filter((index) => this.#isCandidate(at(this.#operations, index)));
+    const candidates = eligibleIndexes.filter((index) => this.#isCandidate(at(this.#operations, index)));
     // The operation that ends first is the best guess.
     candidates.sort((a, b) => at(this.#operations, a).end - at(this.#operations, b).end);
     const signatures = new Set<number>();
@@ -179,10 +179,10 @@ class Search {
       signatures.add(signature);
       candidates.push(index);
     }
-    const isKnownToFail = this.#failedStates.has(position, pendingIndexes);
+    const isKnownToFail = this.#failedStates.has(position, eligibleIndexes);
     return {
       earliestEnd: position,
-      pendingIndexes,
+      eligibleIndexes,
       candidates,
       triedCount: 0,
       orderLengthAtEntry,
@@ -342,21 +342,22 @@ class Search {
     this.#revert(undoStart);
   }
 
-  #recordDeadEnd({ pendingIndexes }: SearchState): void {
-    if (this.deepestDeadEnd.pendingIndexes.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length) return;
-    this.deepestDeadEnd = { order: [...this.#order], pendingIndexes, currentValueIds: [...this.#currentValueIds] };
+  #recordDeadEnd({ eligibleIndexes }: SearchState): void {
+    if (this.deepestDeadEnd.eligibleIndexes.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length)
+      return;
+    this.deepestDeadEnd = { order: [...this.#order], eligibleIndexes, currentValueIds: [...this.#currentValueIds] };
   }
 }
 
 /** A node of the search tree. */
 interface SearchState {
   /**
-   * The position of the earliest end among the remaining operations. Together with `pendingIndexes`, it identifies the remaining
+   * The position of the earliest end among the remaining operations. Together with `eligibleIndexes`, it identifies the remaining
    * operations.
    */
   readonly earliestEnd: number;
   /** The indexes of the remaining certain operations that started before `earliestEnd`. */
-  readonly pendingIndexes: readonly number[];
+  readonly eligibleIndexes: readonly number[];
   /** Operations that may come next, the best guess first. */
   readonly candidates: readonly number[];
   triedCount: number;

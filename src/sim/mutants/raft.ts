@@ -213,7 +213,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'ignores-the-lease-in-a-later-term',
     'A voter that learns of a later term votes at once, although the lease of the old leader may still be valid.',
-    { lastLeaderContactMs: ({ roleContactMs }) => roleContactMs },
+    { lastLeaderContactMs: ({ contactInCurrentRoleMs }) => contactInCurrentRoleMs },
   ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
   defineMutant(

@@ -137,7 +137,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   } = settings;
   return {
     nodes,
-    plan: {
+    nodeSettings: {
       voters: initialMembers,
       seed: deriveRunSeed(seed),
       raft: {
@@ -175,7 +175,7 @@ type SelectableSettings = Pick<
   'seed' | 'timeoutOrder' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions'
 >;
 
-/** Copies only those settings that a lesson or a shared run may choose. */
+/** Copies only those settings that a lesson or a recorded run may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {

@@ -23,7 +23,7 @@ import type { EngineKind } from '../../storage/version-engine.ts';
 import { type RunSetup, EXTENSIONS } from './api.ts';
 import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA } from './recording.ts';
 
-export interface SharedRun extends RunSetup {
+export interface RecordedRun extends RunSetup {
   /** The version of the program that recorded the run. Another version may behave differently. */
   readonly version: string;
   readonly engine: EngineKind;
@@ -50,7 +50,7 @@ const VERSION_PATTERN = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
 const INITIAL_MEMBERS_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 
-const RUN_CODEC: Codec<SharedRun> = createCodec(
+const RUN_CODEC: Codec<RecordedRun> = createCodec(
   'run',
   struct({
     version: shortText,
@@ -73,7 +73,7 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
  *
  * @throws OxideError if the text would be too long
  */
-export async function encodeRun(run: SharedRun): Promise<string> {
+export async function encodeRun(run: RecordedRun): Promise<string> {
   const actionsWithFewerHashes = run.actions.map(({ position, action }, i) => {
     const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
     return { position: { ...position, hash }, action };
@@ -89,7 +89,7 @@ export async function encodeRun(run: SharedRun): Promise<string> {
  * Decodes a run from a text. The text may have been pasted from a terminal, so it may also contain whitespace, box borders, or
  * the `oxide-kv replay` command around it.
  */
-export async function decodeRun(text: string): Promise<SharedRun> {
+export async function decodeRun(text: string): Promise<RecordedRun> {
   if (text.length > TEXT_CHARS_MAX) throw createDecodeError(`it has more than ${TEXT_CHARS_MAX} characters`);
   const [, format, body = '', checksum] =
     /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
@@ -153,7 +153,7 @@ function computeChecksum(body: string): string {
 }
 
 /** Whether the version is well-formed, and the positions are in order and within the limits. */
-function isValidRun({ version, actions, position }: SharedRun): boolean {
+function isValidRun({ version, actions, position }: RecordedRun): boolean {
   const positions = [...actions.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
     const previous = positions[i - 1];

@@ -13,7 +13,7 @@ import type { RunSetup, TimeAction, TimeControl, TimedCommand, VirtualAction } f
 import type { PastViews } from './past-views.ts';
 import { START_POSITION, type Position } from './recording.ts';
 import { type RunSettings, pickSelectableSettings } from './run-settings.ts';
-import { type SharedRun, encodeRun } from './run-text.ts';
+import { type RecordedRun, encodeRun } from './run-text.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualNodes } from './virtual-nodes.ts';
@@ -50,21 +50,21 @@ interface RewindOptions {
 export class TimeTravel implements TimeControl {
   readonly #options: TimeTravelOptions;
   #isRewinding = false;
-  #isPlayingSharedRun = false;
+  #isPlayingRecordedRun = false;
   #pendingRewind: Promise<unknown> = Promise.resolve();
 
   constructor(options: TimeTravelOptions) {
     this.#options = options;
   }
 
-  /** Whether a shared run is being replayed. Unlike in a rewind, the user has not seen its events before. */
-  get isPlayingSharedRun(): boolean {
-    return this.#isPlayingSharedRun;
+  /** Whether a recorded run is being replayed. Unlike in a rewind, the user has not seen its events before. */
+  get isPlayingRecordedRun(): boolean {
+    return this.#isPlayingRecordedRun;
   }
 
   /** Whether the run is replaying events that the user has already seen. */
   get isReplayingShownEvents(): boolean {
-    return this.#options.run.isReplaying && !this.isPlayingSharedRun;
+    return this.#options.run.isReplaying && !this.isPlayingRecordedRun;
   }
 
   nowMs(): number {
@@ -109,7 +109,7 @@ export class TimeTravel implements TimeControl {
   /** While the past is shown, a forward step only moves to the next stored view. Otherwise it advances the run. */
   control(action: TimeAction): void {
     const { pastViews, clock, onChange } = this.#options;
-    if (this.#isRewinding || this.#isPlayingSharedRun) return;
+    if (this.#isRewinding || this.#isPlayingRecordedRun) return;
     switch (action) {
       case 'previousTurn':
       case 'previousEvent':
@@ -192,15 +192,15 @@ export class TimeTravel implements TimeControl {
     });
   }
 
-  /** Replays a shared run to its end. The current run must be empty. */
-  async playSharedRun({ actions, position }: SharedRun, host: NodeHost): Promise<void> {
+  /** Replays a recorded run to its end. The current run must be empty. */
+  async playRecordedRun({ actions, position }: RecordedRun, host: NodeHost): Promise<void> {
     const { run, clock, identity, onChange } = this.#options;
     for (const { action } of actions) if (action.kind === 'add') identity.markUsed(action.node);
-    this.#isPlayingSharedRun = true;
+    this.#isPlayingRecordedRun = true;
     try {
       await this.#trackRewind(run.replay(host, position, actions));
     } finally {
-      this.#isPlayingSharedRun = false;
+      this.#isPlayingRecordedRun = false;
       clock.attachToNewScheduler();
       onChange();
     }

@@ -23,7 +23,7 @@ import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, yieldToEventLoop } from './virtual-time.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
-/** See `Node.createDetachedWatches`. Returns undefined if the node is down. */
+/** See `Node.createCallerDrivenWatches`. Returns undefined if the node is down. */
 type OpenWatches = (node: number, onWake: () => void) => Watches | undefined;
 
 /** The process that a client runs in. A simulation can pause it, or cut it off from the nodes. */
@@ -223,7 +223,7 @@ export class VirtualClients {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
 
-  /** Registers the callback for the response to a request. The replay of a shared run uses this method too. */
+  /** Registers the callback for the response to a request. The replay of a recorded run uses this method too. */
   expectResponse(id: number, onResponse: (response: ClientResponse) => void): void {
     this.#pendingRequests.set(id, { onResponse, sentMs: this.#time.nowMs() });
   }

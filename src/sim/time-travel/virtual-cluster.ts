@@ -36,7 +36,7 @@ import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
 import { findStatusWithNewestConfig, buildClusterView } from '../../cluster/cluster-view.ts';
-import type { SharedRun } from './run-text.ts';
+import type { RecordedRun } from './run-text.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
 import type { ActionDetail, ClusterEvent, NodeStatus, LinkFaults } from '../../cluster/view.ts';
@@ -71,14 +71,14 @@ export interface VirtualClusterOptions
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */
   readonly timeoutOrder?: readonly number[];
-  /** See {@link RunSetup}. This option also applies to the replay of a shared run. */
+  /** See {@link RunSetup}. This option also applies to the replay of a recorded run. */
   readonly isTraced?: boolean | undefined;
   /**
    * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required if
    * `mutantName` is set.
    */
   readonly mutantRegistry?: MutantRegistry;
-  /** If true, the nodes are not started until {@link VirtualCluster.playSharedRun} is called. Default false. */
+  /** If true, the nodes are not started until {@link VirtualCluster.playRecordedRun} is called. Default false. */
   readonly isForReplay?: boolean;
   /**
    * If true, the stopped clock advances automatically while a client waits for a response, and its timers do not keep the process
@@ -122,14 +122,14 @@ export class VirtualCluster implements InteractiveCluster {
   readonly #refreshTimer: NodeJS.Timeout;
   #classifier: TurnClassifier = new TurnClassifier();
   #lastViewMs = -1;
-  #hasEventSinceLastView = false;
+  #hasImportantChangeSinceLastView = false;
 
   /**
    * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
    */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
     const { mutantName, mutantRegistry } = options;
-    // This lookup throws for an unknown mutant, which a shared run from another version may name.
+    // This lookup throws for an unknown mutant, which a recorded run from another version may name.
     mutantRegistry?.(mutantName);
     const data = await openData(options).catch((error: unknown) => {
       throw toStartError(error);
@@ -189,7 +189,7 @@ export class VirtualCluster implements InteractiveCluster {
     this.#clients = new VirtualClients(
       run,
       this.#clock,
-      (id, onWake) => this.#host.node(id).node?.createDetachedWatches(onWake),
+      (id, onWake) => this.#host.node(id).node?.createCallerDrivenWatches(onWake),
       (hasSucceeded) =>
         void (hasSucceeded
           ? this.#reportChange('request')
@@ -249,13 +249,13 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   /**
-   * Replays a shared run to its end, with all events. Call it once, on a cluster that was started with `isForReplay` and with the
+   * Replays a recorded run to its end, with all events. Call it once, on a cluster that was started with `isForReplay` and with the
    * run's seed, nodes and engine.
    *
    * @throws OxideError if the run diverges, or an action is impossible
    */
-  async playSharedRun(run: SharedRun): Promise<void> {
-    await this.#timeTravel.playSharedRun(run, this.#host);
+  async playRecordedRun(run: RecordedRun): Promise<void> {
+    await this.#timeTravel.playRecordedRun(run, this.#host);
     await this.#nodes.reconcileResources();
   }
 
@@ -466,12 +466,12 @@ export class VirtualCluster implements InteractiveCluster {
 
   /** Called before each action, including those of a replay. */
   #beforeAction(action: VirtualAction): void {
-    if (this.#timeTravel.isPlayingSharedRun) this.#logReplayedAction(action);
+    if (this.#timeTravel.isPlayingRecordedRun) this.#logReplayedAction(action);
     this.#nodes.beforeAction(action);
     this.#clock.scheduleAutoAdvance();
   }
 
-  /** Logs an action of a shared run, which the user has not seen before. */
+  /** Logs an action of a recorded run, which the user has not seen before. */
   #logReplayedAction(action: VirtualAction): void {
     if (action.kind === 'command') this.#log({ ...USER_EVENT, atMs: this.time.nowMs(), text: action.text });
     if (action.kind === 'request') this.#clients.expectResponse(action.id, this.#reportClientRequest(action.request));
@@ -497,7 +497,7 @@ export class VirtualCluster implements InteractiveCluster {
     const turnKind = this.#classifier.classify(id, result);
     const shouldStoreView = turnKind !== undefined && this.#reportChange(turnKind);
     // Publishing the view also stores it, so that the user can step back to this moment.
-    if (shouldStoreView || (this.#timeTravel.isPlayingSharedRun && turnKind === 'request')) this.#publishView();
+    if (shouldStoreView || (this.#timeTravel.isPlayingRecordedRun && turnKind === 'request')) this.#publishView();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
   }
@@ -524,7 +524,7 @@ export class VirtualCluster implements InteractiveCluster {
 
   /** Reports a change to the clock, and returns whether a view of it should be stored. */
   #reportChange(kind: ChangeKind): boolean {
-    this.#hasEventSinceLastView ||= kind !== 'turn';
+    this.#hasImportantChangeSinceLastView ||= kind !== 'turn';
     this.#clock.reportChange(kind !== 'turn');
     if (this.#options.isInstant === true) return kind === 'event';
     return this.#classifier.recordChange(kind, this.time.nowMs());
@@ -553,8 +553,11 @@ export class VirtualCluster implements InteractiveCluster {
     const pastView = this.#pastViews.shownView;
     const view = pastView ?? this.#buildPresentView();
     if (pastView === undefined) {
-      this.#pastViews.add(view, { position: this.#run.position, hasImportantEvent: this.#hasEventSinceLastView });
-      this.#hasEventSinceLastView = false;
+      this.#pastViews.add(view, {
+        position: this.#run.position,
+        hasImportantEvent: this.#hasImportantChangeSinceLastView,
+      });
+      this.#hasImportantChangeSinceLastView = false;
     }
     this.#viewListeners.notify(view);
   }

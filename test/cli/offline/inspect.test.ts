@@ -5,7 +5,7 @@ import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
-import { writeSealedJson } from '../../../src/storage/sealed-json.ts';
+import { writeChecksummedJson } from '../../../src/storage/checksummed-json.ts';
 import { getStride } from '../../support/iterations.ts';
 import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
 import { LONG } from '../../support/long.ts';
@@ -179,7 +179,7 @@ describe('inspect()', () => {
 
   test('reports a newer format as unreadable, not as damaged', () => {
     const fs = createDataDirectory('memory');
-    writeSealedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
+    writeChecksummedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
     expect(inspectDirectory(fs, false).findings).toMatchObject([
       { file: 'node.json', kind: 'unreadable', message: expect.stringContaining('has format 99') },
     ]);

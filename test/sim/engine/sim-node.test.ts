@@ -17,7 +17,7 @@ import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { SimNode } from '../../../src/sim/engine/sim-node.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-const PLAN: SimNodeSettings = {
+const SETTINGS: SimNodeSettings = {
   id: 1,
   voters: [1],
   seed: 'test',
@@ -38,20 +38,20 @@ type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
 /** Drives a simulated node in place of the scheduler, and keeps its clock. */
 class NodeDriver {
   readonly #node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
-  readonly #plan: SimNodeSettings;
+  readonly #settings: SimNodeSettings;
   #nowMs = 0;
   #bootId = 0;
   #nextId = 1;
 
-  constructor(plan: Partial<SimNodeSettings> = {}) {
-    this.#plan = { ...PLAN, ...plan };
+  constructor(settings: Partial<SimNodeSettings> = {}) {
+    this.#settings = { ...SETTINGS, ...settings };
   }
 
   start(): HostResult {
     this.#bootId += 1;
     return this.#node.call({
       kind: 'start',
-      plan: this.#plan,
+      settings: this.#settings,
       bootId: this.#bootId,
       nowMs: this.#nowMs,
       clockRate: 1,
@@ -263,7 +263,7 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   node.call({
     kind: 'start',
-    plan: { ...PLAN, voters: [1, 2, 3], mutantName },
+    settings: { ...SETTINGS, voters: [1, 2, 3], mutantName },
     bootId: 1,
     nowMs: 0,
     clockRate: 1,

@@ -72,7 +72,7 @@ function createCluster(syncMs: number): {
   const responses: string[] = [];
   const scheduler = new Scheduler({
     nodes: [1, 2],
-    plan: {
+    nodeSettings: {
       voters: bootstrapConfig([1, 2]).voters,
       seed: 'test',
       raft: {},

@@ -47,11 +47,11 @@ test('the replay file of a failure reproduces what the store did', async () => {
     throw new Error('deliberate failure');
   });
   const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
-  const sharedRun = await decodeRun(readFileSync(path, 'utf8'));
-  const cluster = await VirtualCluster.start({ ...sharedRun, isForReplay: true });
+  const recordedRun = await decodeRun(readFileSync(path, 'utf8'));
+  const cluster = await VirtualCluster.start({ ...recordedRun, isForReplay: true });
   // This rejects if the replay differs from the recording.
-  await cluster.playSharedRun(sharedRun);
-  expect(cluster.hash.startsWith(sharedRun.position.hash)).toBe(true);
+  await cluster.playRecordedRun(recordedRun);
+  expect(cluster.hash.startsWith(recordedRun.position.hash)).toBe(true);
   await cluster.stop();
 });
 

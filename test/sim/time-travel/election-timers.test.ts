@@ -41,7 +41,7 @@ test.each([
 });
 
 test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
-  'a shared run preserves its "timeout" commands and its Raft extensions: %j',
+  'a recorded run preserves its "timeout" commands and its Raft extensions: %j',
   async (setup) => {
     const first = await startCluster({ nodes: 3, seed: 1 });
     await first.time.restart({ nodes: 3, seed: 2, timeoutOrder: [1], ...setup });
@@ -52,7 +52,7 @@ test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { exte
     const run = await decodeRun(await first.time.share());
     expect(run.extensions).toEqual(setup.extensions);
     const second = await startCluster({ ...run, isForReplay: true });
-    await second.playSharedRun(run);
+    await second.playRecordedRun(run);
     expect(second.hash).toBe(first.hash);
   },
 );

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun, type RecordedRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
@@ -35,14 +35,14 @@ async function runCommands(cluster: VirtualCluster, commands: readonly string[])
 }
 
 /** Replays a run on a new cluster, with an executor that observes it. */
-async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
+async function replay(run: RecordedRun): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
   const cluster = await VirtualCluster.start({ ...run, mutantRegistry, isForReplay: true });
   const executor = await runCommands(cluster, []);
-  await cluster.playSharedRun(run);
+  await cluster.playRecordedRun(run);
   return { cluster, executor };
 }
 
-function createRun(...actions: readonly VirtualAction[]): SharedRun {
+function createRun(...actions: readonly VirtualAction[]): RecordedRun {
   const position = { step: 0, atMs: 0, hash: '' };
   return {
     version: '0.1.0',

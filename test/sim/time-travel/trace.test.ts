@@ -122,7 +122,7 @@ describe('a trace', () => {
       }),
   );
 
-  test('stays consistent with the run after undo, an action in the past, a replay of the shared run, and a restart', () =>
+  test('stays consistent with the run after undo, an action in the past, a replay of the recorded run, and a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       const { time } = executor;
       await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);
@@ -141,7 +141,7 @@ describe('a trace', () => {
       const run = await decodeRun(await time.share());
       const replayCluster = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
       try {
-        await replayCluster.playSharedRun(run);
+        await replayCluster.playRecordedRun(run);
       } finally {
         await replayCluster.stop();
       }

@@ -25,7 +25,7 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { removeOrphansOrClose } from '../../support/remove-orphans.ts';
+import { removeOrphansClosingOnError } from '../../support/remove-orphans.ts';
 import { FullHistoryEngine, VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';
@@ -69,7 +69,7 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTIONS, compactor?: Compactor): LsmStore {
-  return removeOrphansOrClose(openWithOrphans(fs, options, compactor));
+  return removeOrphansClosingOnError(openWithOrphans(fs, options, compactor));
 }
 
 /**
