@@ -1,7 +1,7 @@
 /**
- * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
- * each member, the file also records the id of the data directory with which the member first connected, and the member's newest boot
- * id.
+ * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster
+ * (`founders`). For each member, it also records the id of the member's data directory at first contact (`incarnation`), and the
+ * member's newest boot id (`generation`, `age` and `run`).
  *
  *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
  */
@@ -15,7 +15,7 @@ import { readChecksummedJson, writeChecksummedJson } from '../storage/checksumme
 const FILE_NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
-/** The data directory of a member, as identified by its hello. */
+/** The identity of a member's data directory, as the member reports it in its hello (handshake). */
 export interface DirectoryIdentity extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly addedAtIndex: LogIndex;
@@ -28,8 +28,11 @@ interface StoredPeer {
   readonly id: NodeId;
   readonly since: LogIndex;
   readonly incarnation: string;
+  /** {@link BootId.bootCount}: how often the member has started. */
   readonly generation: number;
+  /** {@link BootId.progressCounter}, which the member increments periodically while it runs. */
   readonly age: number;
+  /** {@link BootId.runId}: the random number that the member chose when it started. */
   readonly run: number;
 }
 

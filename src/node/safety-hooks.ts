@@ -45,9 +45,9 @@ export interface SafetyHooks {
   isSameDirectory(recorded: string, presented: string): boolean;
 
   /**
-   * Returns whether a member's directory contains the last boot id that this node has recorded for that member. If not, there are
-   * two possible causes. The directory may be an old copy, which lacks votes and acknowledgements. Or two processes run on copies
-   * of one directory, and may vote differently (§5.2, §5.4).
+   * Returns whether the boot history that a member reports includes the last boot that this node recorded for the member, with a
+   * progress counter that is at least as high. If not, there are two possible causes. The member's directory may be an old copy,
+   * which lacks votes and acknowledgements. Or two processes run on copies of one directory, and may vote differently (§5.2, §5.4).
    *
    * @param bootIds the most recent boot ids of the directory, oldest first
    */

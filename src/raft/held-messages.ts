@@ -99,8 +99,8 @@ function canReplace(later: Message, earlier: Message): boolean {
 }
 
 /**
- * Merges a message with an earlier one that it supersedes. Appends may have arrived out of order, so the highest index and round
- * are kept.
+ * Merges a message with an earlier one that it supersedes. Appends may have arrived out of order, so the highest index and
+ * heartbeat round are kept.
  */
 function mergeMessages(earlier: Message, later: Message): Message {
   if (earlier.kind === 'appendReply' && later.kind === 'appendReply') {

@@ -2,9 +2,10 @@
  * Leader stickiness: a voter does not help to depose a leader that it has heard from within an election timeout (thesis §4.2.3).
  * With lease reads this is a promise not to vote, which outlasts changes of the voter's role and term (thesis §6.4.1).
  *
- * Leases stay safe during a leadership transfer, however late a `timeoutNow` arrives. Leader L of term T sends `timeoutNow` in
- * its newest round R. It begins no other round until the transfer is over, and never again bases a lease on rounds up to R. If
- * the transfer fails, L begins round R + 1, and has a lease again only once a quorum Q has acknowledged a round above R.
+ * Leases stay safe during a leadership transfer, however late a `timeoutNow` arrives. A leader numbers its heartbeat rounds
+ * (broadcasts to all followers). Leader L of term T tags `timeoutNow` with its newest round R. L begins no other round until the
+ * transfer is over, and never again bases a lease on rounds up to R. If the transfer fails, L begins round R + 1, and has a lease
+ * again only once a quorum Q has acknowledged a round above R.
  *
  * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a voter v with
  * Q.

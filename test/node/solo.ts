@@ -22,8 +22,8 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the random id that the node chose at
- * startup. By echoing that id, a peer signals that it has accepted the node's hello.
+ * A placeholder for the `acceptedRunId` field of a hello (handshake). `deliver()` replaces it with the random id that the node
+ * chose at startup. By echoing that id, a peer signals that it has accepted the node's hello.
  */
 const CURRENT_RUN_ID = -1;
 

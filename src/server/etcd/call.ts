@@ -35,7 +35,7 @@ export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
  */
 class BatchRunner {
   readonly #scheduleTask: ClientState['scheduleTask'];
-  /** The connection hands over no further input while work waits, which bounds this queue. */
+  /** The queue needs no limit, because the connection delivers no further input while tasks are queued (backpressure). */
   readonly #waitingTasks: Deque<() => void> = new Deque(Infinity);
   #remainingCount = MESSAGES_PER_BATCH;
 

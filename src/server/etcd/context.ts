@@ -176,8 +176,9 @@ export class Context {
     caller: Caller,
     onResult: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
-    // Clients of etcd have no sessions, so they cannot retry a write safely. With `retryInNodeSession`, the node retries the write for them.
-    // Otherwise the outcome of the write would be unknown after a leader change.
+    // etcd's API does not deduplicate requests (thesis §6.3), so its clients cannot retry a write safely. With
+    // `retryInNodeSession`, the node retries for them, in a deduplication session of its own. Otherwise the outcome of the write
+    // would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, retryInNodeSession: this.forward, isInternal };
     const onReply = (reply: Reply): void => {

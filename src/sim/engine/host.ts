@@ -69,8 +69,8 @@ export type HostCall =
       /** The rate of the node's clock, which applies to the time that passes within the turn. */
       readonly clockRate: number;
       /**
-       * How long the node's thread was paused after it had read the time. Client requests may have arrived during the pause, but
-       * all frames arrived before the pause.
+       * How long the node's thread stalled after reading `nowMs`. `requests` may include requests that arrived during the stall.
+       * `frames` (the messages from peers) holds only what arrived before the stall.
        */
       readonly stalledMs: number;
       /** Whether the turn includes all input that has arrived so far. See `Node.turn`. */

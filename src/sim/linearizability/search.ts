@@ -75,7 +75,7 @@ export function search(compiled: CompiledHistory, limits: SearchLimits): SearchR
 }
 
 /**
- * Finds the longest valid prefix of an order for operations that are not linearizable. Returns undefined if the limits are too
+ * For a history that is not linearizable, finds the longest partial linearization. Returns undefined if the limits are too
  * low to find it.
  */
 export function findDeadEnd(compiled: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {

@@ -154,7 +154,7 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
       return createContent('heartbeat', 'request', term, fields, NOTES.heartbeat);
     }
     case 'heartbeatReply':
-      // The Raft core rejects an AppendEntries of an earlier term by sending a heartbeat reply with round 0.
+      // The Raft core rejects an AppendEntries of an earlier term by sending a reply with heartbeat round 0.
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
       return createContent('heartbeat', 'accepted', term, { success: true });
     case 'timeoutNow':

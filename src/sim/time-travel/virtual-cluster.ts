@@ -81,8 +81,8 @@ export interface VirtualClusterOptions
   /** If true, the nodes are not started until {@link VirtualCluster.playRecordedRun} is called. Default false. */
   readonly isForReplay?: boolean;
   /**
-   * If true, the stopped clock advances automatically while a client waits for a response, and its timers do not keep the process
-   * alive. Default false.
+   * If true, virtual time advances even when paused, as long as a client waits for a response. The real timers that drive the
+   * simulation then do not keep the process alive. Default false.
    */
   readonly autoAdvances?: boolean;
   /**
@@ -522,7 +522,7 @@ export class VirtualCluster implements InteractiveCluster {
     this.#publishView();
   }
 
-  /** Reports a change to the clock, and returns whether a view of it should be stored. */
+  /** Tells the clock that the cluster has changed, and returns whether to store a view of the new state. */
   #reportChange(kind: ChangeKind): boolean {
     this.#hasImportantChangeSinceLastView ||= kind !== 'turn';
     this.#clock.reportChange(kind !== 'turn');

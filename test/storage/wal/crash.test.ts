@@ -160,7 +160,7 @@ describe('Wal, power cut at every call', () => {
     );
   });
 
-  test('a segment with a torn header that recovery has removed does not reappear after further appends and a power cut', () => {
+  test('after recovery removes a segment whose header is torn, further appends and a power cut do not bring the segment back', () => {
     for (let seed = 0; seed < 100; seed++) {
       const fs = createLogWithFiveSegments();
       fs.overwriteFile('wal/000006.wal', new Uint8Array(3));
