@@ -48,7 +48,7 @@ const DEFAULT_QUALITY: LinkQuality = {
 };
 /** The number of nodes that can be added later. */
 const SPARE_NODES = 4;
-const DEFAULT_PLAN: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
+const DEFAULT_SETTINGS: Omit<SimNodeSettings, 'id' | 'voters' | 'seed' | 'raft'> = {
   cluster: 'simulation',
   requestTimeoutMs: 2000,
   snapshotEntries: 100_000,
@@ -116,14 +116,14 @@ export class NodeNetwork {
 
   /** Starts all nodes. */
   constructor(options: NodeNetworkOptions) {
-    const { nodes, seed, rules = RULES, safetyHooks = SAFETY_HOOKS, raft = {}, ...plan } = options;
+    const { nodes, seed, rules = RULES, safetyHooks = SAFETY_HOOKS, raft = {}, ...settings } = options;
     const ids = Array.from({ length: nodes + SPARE_NODES }, (_, i) => i + 1);
-    const { voters = ids.slice(0, nodes) } = plan;
+    const { voters = ids.slice(0, nodes) } = settings;
     this.#invariants = new InvariantChecker({ voters });
     this.#inProcessHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
-      nodeSettings: { ...DEFAULT_PLAN, ...plan, voters, seed: String(seed), raft },
+      nodeSettings: { ...DEFAULT_SETTINGS, ...settings, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
       timing: {
         turnMs: 0.05,
