@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { rolldown } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { markLongIfTitleMatches } from './support/long.ts';
+import { markMatchingTestsAsLong } from './support/long.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 
@@ -228,7 +228,7 @@ describe('the published package', () => {
 
   test.each(['SIGTERM', 'SIGINT'] as const)(
     'runs through a symbolic link named etcd, and exits on %s',
-    markLongIfTitleMatches(/SIGINT/),
+    markMatchingTestsAsLong(/SIGINT/),
     async (signal) => {
       const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
       symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
@@ -290,7 +290,7 @@ describe('the published package', () => {
     ['cjs', 'cjs'],
   ] as const)(
     'starts a cluster from a bundle in the %s format, and asks to install the package if it is missing',
-    markLongIfTitleMatches(/cjs/),
+    markMatchingTestsAsLong(/cjs/),
     async (format, extension) => {
       const input = join(folder, 'server.mjs');
       const program = `
@@ -341,7 +341,7 @@ describe('the published package', () => {
 
   test.each(['node16', 'nodenext', 'preserve'])(
     'has types that compile in strict mode and reject wrong usage, with --module %s',
-    markLongIfTitleMatches(/nodenext|preserve/),
+    markMatchingTestsAsLong(/nodenext|preserve/),
     (module) => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;

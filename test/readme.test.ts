@@ -27,7 +27,7 @@ import {
   runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
-import { LONG, markLongIfTitleMatches } from './support/long.ts';
+import { LONG, markMatchingTestsAsLong } from './support/long.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
 interface ConsoleStep {
@@ -85,7 +85,7 @@ describe('the documentation', () => {
 
   test.each(findCodeBlocks('run').map((code, index) => [index + 1, code] as const))(
     'program %i prints what its comments say',
-    markLongIfTitleMatches(/program (?!1 )/),
+    markMatchingTestsAsLong(/program (?!1 )/),
     async (number, code) => {
       const file = `program-${number}.mjs`;
       writeFileSync(join(folder, file), code);
@@ -165,7 +165,7 @@ describe('the documentation', () => {
 
   test('has a shell script that starts a cluster, writes a key and exits', LONG, async () => {
     const port = await findFreePorts(3);
-    const [documentedScript = ''] = findCodeBlocks('waits');
+    const [documentedScript = ''] = findCodeBlocks('start-and-write');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
     const localScript = documentedScript
       .replaceAll('npx oxide-kv', `node ${program}`)

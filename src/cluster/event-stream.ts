@@ -33,10 +33,13 @@ export class EventStream {
   /** The epoch time at which the clock of the stream reads 0. */
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
-  /** For each combination of node and event text: how often the event has occurred, and which nodes have reported it. */
+  /**
+   * How often each event has occurred, keyed by node and text. An event of the whole cluster is keyed by node 0, so `nodes` lists
+   * the nodes that reported it.
+   */
   readonly #repetitions: Map<string, { count: number; readonly nodes: Set<number> }> = new Map();
   /** The number of checks since the last report of each reporter. */
-  readonly #stallChecks: WeakMap<EventReporter, { readonly untilMs: number; readonly checkCount: number }> =
+  readonly #stallChecks: WeakMap<EventReporter, { readonly lastWatermarkMs: number; readonly checkCount: number }> =
     new WeakMap();
   #pendingEvents: ClusterEvent[] = [];
   #history: ClusterEvent[] = [];
@@ -53,10 +56,10 @@ export class EventStream {
   /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
   checkStalls(reporters: readonly EventReporter[]): void {
     for (const reporter of reporters) {
-      const untilMs = reporter.eventWatermarkMs;
+      const watermarkMs = reporter.eventWatermarkMs;
       const previous = this.#stallChecks.get(reporter);
-      const checkCount = previous?.untilMs === untilMs ? previous.checkCount + 1 : 0;
-      this.#stallChecks.set(reporter, { untilMs, checkCount });
+      const checkCount = previous?.lastWatermarkMs === watermarkMs ? previous.checkCount + 1 : 0;
+      this.#stallChecks.set(reporter, { lastWatermarkMs: watermarkMs, checkCount });
     }
   }
 
@@ -86,7 +89,7 @@ export class EventStream {
 
   #isStalled(reporter: EventReporter): boolean {
     const stallCheck = this.#stallChecks.get(reporter);
-    return stallCheck?.untilMs === reporter.eventWatermarkMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
+    return stallCheck?.lastWatermarkMs === reporter.eventWatermarkMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
   }
 
   #emitUntil(untilMs: number): void {

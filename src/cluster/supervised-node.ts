@@ -259,7 +259,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     return this.#options.compact();
   }
 
-  /** Returns the directory lock. It throws after the node has stopped, since another process may be using the data by then. */
+  /** Returns the directory lock. It throws after {@link stop}, since another process may be using the data by then. */
   #requireLock(): DirectoryLock {
     if (this.#lock !== undefined) return this.#lock;
     throw new OxideError('closed', `Node ${this.id} was stopped permanently, or removed`);

@@ -3,7 +3,7 @@
  * sending between threads, and client-stream.ts for sending between processes. Client-only programs load this file, so it must
  * not import the Raft implementation.
  */
-import { type Schema, bytes, array, presenceFlag, natural, optional, text, taggedUnion } from '../lib/codec/schema.ts';
+import { type Schema, bytes, array, literalTrue, natural, optional, text, taggedUnion } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
@@ -37,7 +37,7 @@ const memberChange: Schema<MemberChange> = taggedUnion({
 export const request: Schema<Request> = taggedUnion(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],
-    query: [3, { query, serializable: optional(presenceFlag) }],
+    query: [3, { query, serializable: optional(literalTrue) }],
     status: [4, {}],
     compact: [5, {}],
     changeMembers: [6, { changes: array(memberChange, LIMITS.memberChangesMax) }],

@@ -110,7 +110,7 @@ export class ConnectionAdmission {
   readonly budget: MemoryBudget;
   readonly requests: AdmissionController;
   /**
-   * Admits open-ended calls, such as watches. Their unread responses count only in this controller, so that a slow watch does not
+   * Admits long-lived calls, such as watches. Their unread responses count only in this controller, so that a slow watch does not
    * delay ordinary requests.
    */
   readonly streams: AdmissionController;
@@ -145,7 +145,7 @@ export class ConnectionAdmission {
     );
   }
 
-  /** Registers an open-ended call. Its unsent bytes count against `streams` until {@link closeStream} is called. */
+  /** Registers a long-lived call. Its unsent bytes count against `streams` until {@link closeStream} is called. */
   openStream(stream: OpenStream): void {
     this.#openStreams.add(stream);
   }

@@ -30,7 +30,7 @@ const STREAM_EVICTION_FACTOR = 5;
 export class MemoryBudget {
   /** The pool for responses to single requests. */
   readonly responses: ResponsePool;
-  /** The pool for the messages of open-ended calls, such as watches. */
+  /** The pool for the messages of long-lived calls, such as watches. */
   readonly streams: ResponsePool;
   readonly #bytesMax: number;
   #requestBytes = 0;

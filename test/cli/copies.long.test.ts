@@ -1,6 +1,7 @@
 /**
  * Tests copied data directories with real processes. First, a second process starts on a copy while the original node is still
- * running. Then the node is restarted from the outdated copy, once before and once after its peers have recorded a later restart.
+ * running. Then the node is restored from the outdated copy twice. The second time, its peers have seen it restart since the copy
+ * was made, so they reject it.
  */
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

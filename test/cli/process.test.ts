@@ -10,7 +10,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { BIN, runCli, CliProcess } from './processes.ts';
@@ -339,7 +339,7 @@ describe('demo without a terminal', () => {
     ['simulated', ['--simulated']],
   ])(
     'explains why it prints plain lines instead of the dashboard, and stops cleanly: %s cluster',
-    markLongIfTitleMatches(/real cluster/),
+    markMatchingTestsAsLong(/real cluster/),
     async (_, options) => {
       const port = String(await findFreePorts(1));
       const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);

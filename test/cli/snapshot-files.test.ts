@@ -18,7 +18,7 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/index.ts';
 import { readIdentity } from '../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
 let folder = '';
@@ -127,7 +127,7 @@ describe('oxide-kv snapshot', () => {
 
   test.each(['memory', 'lsm'] as const)(
     'restore creates a new cluster with the %s engine',
-    markLongIfTitleMatches(/lsm/),
+    markMatchingTestsAsLong(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
       const result = await runCommand([

@@ -6,11 +6,11 @@ import { run } from '../../src/cli/main.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { temporaryDirectory, until } from '../cluster/support.ts';
 import { createFakeContext } from './fake-context.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 
 test.each(['serve', 'demo'])(
   '%s --transport tcp starts a cluster on sockets',
-  markLongIfTitleMatches(/demo/),
+  markMatchingTestsAsLong(/demo/),
   async (command) => {
     const start = vi.spyOn(Cluster, 'start');
     onTestFinished(() => start.mockRestore());

@@ -10,7 +10,7 @@ import type { Command } from '../../src/kv/command.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
@@ -72,7 +72,7 @@ describe('Cluster.reset()', () => {
     ['in virtual time', () => SimulatedCluster.start()],
   ])(
     'replaces a wiped node, so that the cluster tolerates a failure again: %s',
-    markLongIfTitleMatches(/threads/),
+    markMatchingTestsAsLong(/threads/),
     async (_where, start) => {
       const cluster = await start();
       const client = cluster.client();

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import {
   catchErrorCode,
   awaitConvergence,
@@ -20,7 +20,7 @@ function listDiskAndClockStates(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);
 }
 
-describe.each(['memory', 'lsm'] as const)('with the %s engine', markLongIfTitleMatches(/lsm/), (engine) => {
+describe.each(['memory', 'lsm'] as const)('with the %s engine', markMatchingTestsAsLong(/lsm/), (engine) => {
   const getCluster = sharedCluster({ engine });
 
   test('a follower with a full disk stores nothing, and catches up once it has free space again', async () => {

@@ -7,7 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };
@@ -219,7 +219,7 @@ describe.each([
   ['shards', 2],
 ])(
   'async work that continues after its lock is released, on %s',
-  markLongIfTitleMatches(/shards/),
+  markMatchingTestsAsLong(/shards/),
   (_, clusterCount) => {
     const open = async (): Promise<ClusterClient> => {
       const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 
 let clusters: readonly Cluster[];
@@ -33,7 +33,7 @@ const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][]
   ],
 ];
 
-describe.each(CLIENTS)('A transaction over %s', markLongIfTitleMatches(/etcd|shard/), (_name, open) => {
+describe.each(CLIENTS)('A transaction over %s', markMatchingTestsAsLong(/etcd|shard/), (_name, open) => {
   const MISSING_AWAITS: Readonly<Record<string, (tx: Transaction) => unknown>> = {
     'its function returns while a read is pending': (tx) => {
       const stock = tx.getText('stock');
@@ -212,7 +212,7 @@ async function expectCallerInStack(target: object, call: Call): Promise<void> {
 
 describe.each(CLIENTS)(
   'Over %s, the stack trace of an invalid-argument error includes the caller',
-  markLongIfTitleMatches(/etcd|shard/),
+  markMatchingTestsAsLong(/etcd|shard/),
   (_name, open) => {
     test.each(addTitles(INVALID_CLIENT_CALLS))('%s', async (_title, call) => {
       await using client = await open();

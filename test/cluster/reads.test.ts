@@ -2,14 +2,14 @@
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 
 const READ_MODES: readonly (readonly [string, ClusterOptions])[] = [
   ['with ReadIndex', {}],
   ['with a leader lease', { leaseReads: true }],
 ];
 
-describe.each(READ_MODES)('a read %s', markLongIfTitleMatches(/ReadIndex/), (_, options) => {
+describe.each(READ_MODES)('a read %s', markMatchingTestsAsLong(/ReadIndex/), (_, options) => {
   test('sees earlier writes at every node, even after the leader is gone', async () => {
     await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
     const writer = cluster.client();

@@ -5,7 +5,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { sharedCluster, createStoreClient } from './support.ts';
 
 const CLUSTER_GETTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
@@ -150,7 +150,7 @@ describe('sharded()', () => {
     { action: 'sets', watchStart: 'after' },
   ])(
     'a watch sees all changes of a transaction that $action keys, although the writer dies (the watch starts $watchStart the commit)',
-    markLongIfTitleMatches(/deletes|after/),
+    markMatchingTestsAsLong(/deletes|after/),
     async ({ action, watchStart }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');

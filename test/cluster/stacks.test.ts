@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
 import { connectWithRetries } from '../support/connect.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 
 type Call = (client: ClusterClient) => Promise<unknown>;
 
@@ -38,7 +38,7 @@ describe.each([
   ['one cluster', 1, true],
   ['shards', 2, true],
   ['shards that it has not used yet', 2, false],
-])('a client of %s', markLongIfTitleMatches(/shards/), (_, clusterCount, isOpenedByConnect) => {
+])('a client of %s', markMatchingTestsAsLong(/shards/), (_, clusterCount, isOpenedByConnect) => {
   let client: ClusterClient;
 
   beforeAll(async () => {

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, connect } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { createStoreClient, until } from './support.ts';
 
@@ -17,7 +17,7 @@ afterAll(() => cluster.stop());
 
 const TRANSPORTS = listTransports(() => cluster);
 
-describe.each(TRANSPORTS)('set() with ttlMs, over %s', markLongIfTitleMatches(/TCP|etcd/), (_transport, open) => {
+describe.each(TRANSPORTS)('set() with ttlMs, over %s', markMatchingTestsAsLong(/TCP|etcd/), (_transport, open) => {
   test('expires a key after its time to live and not before, unless it is set again', async () => {
     const client = await open();
     const beginMs = performance.now();
@@ -85,7 +85,8 @@ test('deleting or overwriting a key removes its time to live', async () => {
 });
 
 test('a key that is set repeatedly with ttlMs through etcd’s API leaves only one lease', LONG, async () => {
-  const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
+  const clientAddress = cluster.node(1).client;
+  const [client, store] = [await connect(`etcd://${clientAddress}`), createStoreClient(cluster)];
   await store.revokeAllLeases();
   const countLeases = async (): Promise<number> => {
     const result = await store.query({ kind: 'leases' });
@@ -182,7 +183,7 @@ test.each([
   await client.close();
 });
 
-describe.each(TRANSPORTS)('increment(), over %s', markLongIfTitleMatches(/TCP|etcd/), (_transport, open) => {
+describe.each(TRANSPORTS)('increment(), over %s', markMatchingTestsAsLong(/TCP|etcd/), (_transport, open) => {
   test('counts every concurrent call, including those of other clients', async () => {
     const [first, second] = [await open(), await open()];
     await first.delete('visits');
@@ -335,7 +336,7 @@ describe('lock()', () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test('changes its key when it is acquired and released, but not while it is held', LONG, async () => {
+  test('writes the lock key only on acquire and release, not on renewal', LONG, async () => {
     const client = cluster.client();
     const changes = client.watch('held')[Symbol.asyncIterator]();
     const first = changes.next();

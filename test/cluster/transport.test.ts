@@ -7,7 +7,7 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { catchErrorCode, collectEvents, expectReplication, sharedCluster, startCluster, until } from './support.ts';
 
 const HOST = '127.0.0.1';
@@ -27,7 +27,7 @@ async function awaitOtherLeader(cluster: Cluster, oldLeaderId: number): Promise<
   await until('another node leads', () => ![0, oldLeaderId].includes(cluster.view().leader));
 }
 
-describe.each(['channel', 'tcp'] as const)('over %s', markLongIfTitleMatches(/channel/), (transport) => {
+describe.each(['channel', 'tcp'] as const)('over %s', markMatchingTestsAsLong(/channel/), (transport) => {
   const getCluster = sharedCluster({ transport });
 
   test('view() reports which transport is in use', async () => {

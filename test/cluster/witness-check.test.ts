@@ -13,7 +13,7 @@ import { expectList, expectPair, expectText } from '../../src/lib/validate.ts';
 import { ClusterDirectory } from '../../src/sim/time-travel/cluster-directory.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 
 /** Writes the files of a fixture into a new directory. */
 function unpackFixture(name: string): string {
@@ -40,7 +40,7 @@ function readTree(directory: string): readonly (readonly string[])[] {
 
 describe.each(['log', 'snapshot', 'lsm'])(
   'a cluster with a witness (%s)',
-  markLongIfTitleMatches(/snapshot|lsm/),
+  markMatchingTestsAsLong(/snapshot|lsm/),
   (name) => {
     test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
       const directory = unpackFixture(name);

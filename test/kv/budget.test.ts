@@ -27,7 +27,7 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 import { DIRECTORY, newDisk } from '../support/checkpoints.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { createLogCommand } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
@@ -142,7 +142,7 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a read of a single key', txn(PUT_X, readRange({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
 ];
 
-describe.each(ENGINES)('the budget of an entry, on the %s engine', markLongIfTitleMatches(/lsm/), (engine) => {
+describe.each(ENGINES)('the budget of an entry, on the %s engine', markMatchingTestsAsLong(/lsm/), (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
     const replica = new Replica(engine).putKeys(10);
     const linesBefore = replica.machine.formatStateLines();

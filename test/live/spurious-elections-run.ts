@@ -8,7 +8,7 @@ import { defined } from '../../src/lib/assert.ts';
 import { Ledger } from './ledger.ts';
 import { Writers, checkLedger } from './writers.ts';
 
-export interface QuietOptions {
+export interface ElectionCountOptions {
   /** The total duration of the three phases. */
   readonly seconds: number;
   readonly nodes: number;
@@ -35,7 +35,7 @@ export interface PhaseResult {
   readonly syncMsMax: number;
 }
 
-export interface QuietResult {
+export interface ElectionCountResult {
   readonly phases: readonly PhaseResult[];
   readonly violations: readonly string[];
 }
@@ -46,7 +46,10 @@ const PROBE_INTERVAL_MS = 10;
 const LIGHT_LOAD_WRITES = 16;
 
 /** Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes. */
-export async function countElections(options: QuietOptions, log: (line: string) => void): Promise<QuietResult> {
+export async function countElections(
+  options: ElectionCountOptions,
+  log: (line: string) => void,
+): Promise<ElectionCountResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
   const phases: PhaseResult[] = [];

@@ -10,7 +10,7 @@ import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ErrorReply, LeaderHint, Reply, WriteRequest } from '../../src/net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 
@@ -235,7 +235,7 @@ class Writer {
 
 test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
   'no write fails or waits long when the leader crashes while 16 clients write at the followers: seed %i',
-  markLongIfTitleMatches(/seed [234]/),
+  markMatchingTestsAsLong(/seed [234]/),
   (seed) => {
     const network = new NodeNetwork({ nodes: 3, seed });
     const leader = network.runUntilElected().id;

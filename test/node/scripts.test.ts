@@ -3,7 +3,7 @@ import { describe } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 
 describe('node scripts', () => {
   testScripts(
@@ -12,6 +12,6 @@ describe('node scripts', () => {
       const script = createNodeScript();
       return runScript(source, (command) => script.run(command));
     },
-    markLongIfTitleMatches(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
+    markMatchingTestsAsLong(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
   );
 });

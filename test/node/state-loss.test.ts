@@ -2,7 +2,7 @@
  * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot has repaired
  * it.
  */
-import { LONG, markLongIfTitleMatches } from '../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -204,7 +204,7 @@ describe.each([
   ['lsm', LSM_STORAGE],
 ] as const)(
   'inconsistent data with valid checksums, with the %s engine',
-  markLongIfTitleMatches(/lsm/),
+  markMatchingTestsAsLong(/lsm/),
   (_, storage) => {
     const folders = ['wal', 'snapshots', 'lsm'];
 
@@ -341,7 +341,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
   test.each([
     ['its intact records refer to an old checkpoint, or to none', LSM_STORAGE],
     ['its intact records refer to tables that were since merged', compactingStorage],
-  ])('is repaired by peers if %s', markLongIfTitleMatches(/merged/), (_, storage) => {
+  ])('is repaired by peers if %s', markMatchingTestsAsLong(/merged/), (_, storage) => {
     for (const zeroedFraction of [0.3, 0.999]) {
       const network = startClusterWithData(storage);
       const damagedNode = network.leader?.id === 1 ? 2 : 1;

@@ -49,7 +49,7 @@ describe('applyMemberChanges()', () => {
     expect([...leaveJointConfig(change.config).addresses]).toEqual([]);
   });
 
-  it('rejects a change that removes and re-adds a node, because the node would count as an old voter even if it lost its data', () => {
+  it('rejects removing and re-adding a node in one change, because a wiped node would still vote in the outgoing configuration', () => {
     const change = applyMemberChanges(
       threeVoters,
       [

@@ -39,7 +39,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     { script: 'persistence/leader-counts-itself-only-when-durable', detectedBy: 'committed is durable' },
   ],
   ['lowers-the-match-index', { script: 'replication/match-index-never-decreases', detectedBy: 'monotonic state' }],
-  ['commits-one-short', { script: 'commit/minority-does-not-commit', detectedBy: 'committed is durable' }],
+  ['commits-without-majority', { script: 'commit/minority-does-not-commit', detectedBy: 'committed is durable' }],
   ['commits-old-terms-by-counting', { script: 'commit/figure-8', detectedBy: 'leader completeness' }],
   [
     'commits-by-heartbeat',

@@ -8,7 +8,7 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { ConnectionAdmission, Permit } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 
 const VALUE_BYTES = 1_000_000;
 
@@ -60,7 +60,7 @@ class Client {
 
 test.each([1, 6])(
   '256 small transactions are in flight at once if encoding grows values by a factor of %i',
-  markLongIfTitleMatches(/factor of 1$/),
+  markMatchingTestsAsLong(/factor of 1$/),
   (encodedBytesPerByte) => {
     const client = new Client(encodedBytesPerByte);
     client.submitTxns('small', 64);
@@ -75,7 +75,7 @@ test.each([
   [64, 60],
 ])(
   'after %i small results, a client that keeps reading gets all %i large results',
-  markLongIfTitleMatches(/256 large/),
+  markMatchingTestsAsLong(/256 large/),
   (smallCount, largeCount) => {
     const client = new Client(1);
     client.submitTxns('small', smallCount);
@@ -89,7 +89,7 @@ test.each([
 
 test.each([1, 6])(
   'large results that follow small results stay within the memory budget if encoding grows values by a factor of %i',
-  markLongIfTitleMatches(/factor of 1$/),
+  markMatchingTestsAsLong(/factor of 1$/),
   (encodedBytesPerByte) => {
     const client = new Client(encodedBytesPerByte);
     client.submitTxns('small', 64);

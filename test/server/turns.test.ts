@@ -18,7 +18,7 @@ import {
   buildHeaders,
   buildSettings,
 } from '../support/http2-frames.ts';
-import { markLongIfTitleMatches } from '../support/long.ts';
+import { markMatchingTestsAsLong } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
@@ -111,7 +111,7 @@ const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGE
 
 describe.each(['plain text', 'TLS'])(
   'a burst of requests in %s is spread over many turns of the event loop',
-  markLongIfTitleMatches(/TLS/),
+  markMatchingTestsAsLong(/TLS/),
   (transport) => {
     test.each([
       ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],

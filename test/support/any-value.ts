@@ -82,7 +82,7 @@ const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
   latin1: () => generateLatin1,
   flag: () => generateBoolean,
   bit: () => generateBoolean,
-  presenceFlag: () => () => true,
+  literalTrue: () => () => true,
   enumeration:
     ({ names }) =>
     (random) =>

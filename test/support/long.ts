@@ -5,7 +5,7 @@
  *
  * @example
  * test('survives a power cut at any call', LONG, async () => { … });
- * describe.each(['memory', 'lsm'])('with the %s engine', markLongIfTitleMatches(/lsm/), (engine) => { … });
+ * describe.each(['memory', 'lsm'])('with the %s engine', markMatchingTestsAsLong(/lsm/), (engine) => { … });
  */
 import type { TestOptions } from 'vitest';
 
@@ -17,9 +17,9 @@ declare module 'vitest' {
 }
 
 /** Marks as long those variants of `test.each()` or `describe.each()` whose titles match. */
-export function markLongIfTitleMatches(titles: RegExp): TestOptions {
+export function markMatchingTestsAsLong(titles: RegExp): TestOptions {
   return { meta: { longTitlePattern: titles.source } };
 }
 
 /** Marks a test or a suite as long, with all its variants. */
-export const LONG: TestOptions = markLongIfTitleMatches(/^/);
+export const LONG: TestOptions = markMatchingTestsAsLong(/^/);

@@ -36,7 +36,7 @@ function checkPatternsMatch(file: RunnerTestFile): void {
     const titles = markedTasks.filter(({ meta }) => meta.longTitlePattern === pattern).map(({ name }) => name);
     if (!titles.some((title) => new RegExp(pattern).test(title)))
       throw new Error(
-        `${file.name}: markLongIfTitleMatches(/${pattern}/) matches none of these titles:\n${titles.join('\n')}`,
+        `${file.name}: markMatchingTestsAsLong(/${pattern}/) matches none of these titles:\n${titles.join('\n')}`,
       );
   }
 }

@@ -348,7 +348,7 @@ export class RandomScenario {
   #pickRevision(): number {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
-    // The revision stays close to the current one, because most older revisions precede the first write of the scenario.
+    // Pick a recent revision. A scenario may start at a huge revision, so a uniform pick would almost always find no data.
     return Math.max(this.#compactedRevision, now - this.#random.int(0, 200));
   }
 

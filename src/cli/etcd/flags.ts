@@ -32,7 +32,10 @@ const IGNORED_BOOLEAN_FLAGS = `
   peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
-/** The ignored flags that take a value. limits.ts rejects those for which ignoring the value could make a test misleading. */
+/**
+ * The flags that take a value and have no effect. limits.ts rejects some of them, because a user's test could pass wrongly if
+ * they were silently ignored.
+ */
 const IGNORED_VALUE_FLAGS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
   backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname

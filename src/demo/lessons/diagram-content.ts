@@ -49,8 +49,8 @@ export interface DiagramContent {
   readonly entries: readonly LogEntry[];
   /** The log indexes that show the violation. */
   readonly conflictIndexes: readonly number[];
-  /** The violated property. */
-  readonly property?: Rule;
+  /** The safety property that the last step violates, if any. */
+  readonly violatedProperty?: Rule;
   /** The rule that was switched off. */
   readonly disabledRule?: Rule | undefined;
 }
@@ -115,7 +115,7 @@ export function buildDiagramContent(
   return {
     ...createDiagramContent(analysis?.title ?? `${property} is violated`, history, steps, entries),
     conflictIndexes: entries.map(({ index }) => index),
-    property: describeProperty(property),
+    violatedProperty: describeProperty(property),
     disabledRule: mutantName === undefined ? undefined : describeRule(mutantName),
   };
 }

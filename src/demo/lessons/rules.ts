@@ -65,7 +65,7 @@ acknowledges-unverified-entries lowers-the-match-index trusts-a-damaged-log | ma
   \`matchIndex\` is the highest index that is known to be replicated on a follower.
 commits-unverified-entries commits-by-heartbeat | follower commit | Figure 2
   A follower advances \`commitIndex\` only over entries that are known to match the leader’s log.
-commits-one-short | majority commit | §5.3
+commits-without-majority | majority commit | §5.3
   A leader commits an entry only once it has replicated it on a majority of the servers.
 commits-old-terms-by-counting | current-term commit | §5.4.2
   A leader may advance \`commitIndex\` to N only if \`log[N].term == currentTerm\`.

@@ -176,6 +176,6 @@ function createDiagram(failure: LinkedFailure, trace: Trace, position: number): 
     deliveries: deliveries.filter(({ sentFrame }) => sentFrame >= startFrame),
     entries: [...entries.values()].slice(-DIAGRAM_ENTRIES_MAX),
     conflictIndexes: isEnd && index !== undefined ? [index] : [],
-    ...(isFailingStep && { property: { name: property, section: '', text: definition } }),
+    ...(isFailingStep && { violatedProperty: { name: property, section: '', text: definition } }),
   };
 }

@@ -69,9 +69,9 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
 
 function describeScene({ kind, lesson }: Scene, diagram: DiagramContent | undefined): string {
   if (diagram !== undefined)
-    return diagram.property === undefined
+    return diagram.violatedProperty === undefined
       ? 'Space-time diagram'
-      : `Safety check failed · Raft ${diagram.property.section}`;
+      : `Safety check failed · Raft ${diagram.violatedProperty.section}`;
   if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
   if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';

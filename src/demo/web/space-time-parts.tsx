@@ -156,7 +156,7 @@ export function Arrows({ toPoint, serverIds, laneSpacing, arrows }: DiagramGeome
         <Line
           from={[x, y]}
           to={[toX, toY]}
-          className={message.kind !== 'request' ? 'reply' : hasEntries ? 'loaded' : ''}
+          className={message.kind !== 'request' ? 'reply' : hasEntries ? 'has-entries' : ''}
         />
         <path d="M1 0l-9-4v8z" fill="var(--c)" transform={`translate(${toX} ${toY}) rotate(${angle})`} />
         {message.kind !== 'accepted' && <SmallGlyph {...message} at={glyphPoint} />}
@@ -172,7 +172,7 @@ export function Arrows({ toPoint, serverIds, laneSpacing, arrows }: DiagramGeome
 export function Callouts({ content, callouts, length, serverIds, toPoint, isPhone }: DiagramGeometry): ReactNode {
   return callouts.map(({ laneEvent: { serverId, end }, side, label, symbol }, i) => {
     const isLast = i === callouts.length - 1;
-    const isFailure = isLast && content.property !== undefined;
+    const isFailure = isLast && content.violatedProperty !== undefined;
     const [dotX, dotY] = toPoint(serverId, end, side * 14);
     const [x, y] = toPoint(serverIds.at(side < 0 ? 0 : -1), end, side * 48);
     return (
@@ -216,7 +216,7 @@ export function FinalLogs({
   const width = isPhone ? Math.min(60, laneSpacing - 6) : cellLength - 8;
   const padding = isPhone ? width / 2 + 4 : 24;
   const symbol = content.steps.at(-1)?.symbol ?? STEP_LETTERS[content.steps.length - 1];
-  const caption = content.property === undefined ? 'logs now' : `logs at (${symbol})`;
+  const caption = content.violatedProperty === undefined ? 'logs now' : `logs at (${symbol})`;
   return (
     <g>
       {!isPhone && lastIndex > 0 && (

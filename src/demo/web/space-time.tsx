@@ -116,7 +116,7 @@ function SymbolLegend({ arrows, laneEvents }: DiagramGeometry): ReactNode {
 /** Lists the steps of a diagram, each with its letter. */
 export function DiagramSteps({ content }: { readonly content: DiagramContent }): ReactNode {
   return (
-    <ol className={`steps prose ${content.property === undefined ? '' : 'is-violated'}`}>
+    <ol className={`steps prose ${content.violatedProperty === undefined ? '' : 'is-violated'}`}>
       {content.steps.map(({ text }, i) => (
         <li key={i}>
           <i>{STEP_LETTERS[i]}</i>
@@ -131,17 +131,19 @@ export function DiagramSteps({ content }: { readonly content: DiagramContent }):
 
 /** Shows the property that the run violated, and the disabled Raft rule that caused the violation. */
 export function ViolationSummary({
-  content: { property, disabledRule, steps },
+  content: { violatedProperty, disabledRule, steps },
 }: {
   readonly content: DiagramContent;
 }): ReactNode {
-  if (property === undefined) return undefined;
+  if (violatedProperty === undefined) return undefined;
   const letter = STEP_LETTERS[steps.findIndex(({ breaksRule }) => breaksRule)];
   return (
     <div className="evidence">
       <p>
-        <small>The property ({property.name === 'Linearizability' ? property.section : 'Figure 3'})</small>
-        <Prose text={`**${property.name}.** ${property.text}`} />
+        <small>
+          The property ({violatedProperty.name === 'Linearizability' ? violatedProperty.section : 'Figure 3'})
+        </small>
+        <Prose text={`**${violatedProperty.name}.** ${violatedProperty.text}`} />
       </p>
       {disabledRule !== undefined && (
         <p>

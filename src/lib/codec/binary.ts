@@ -71,7 +71,7 @@ const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
   }),
   flag: () => flag,
   bit: () => flag,
-  presenceFlag: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
+  literalTrue: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
   enumeration: ({ names }) => ({
     bytesMin: 1,
     write: (writer, value: string) => writer.byte(names.indexOf(value)),

@@ -60,7 +60,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
   latin1: () => latin1,
   flag: () => flag,
   bit: () => flag,
-  presenceFlag: () => flag,
+  literalTrue: () => flag,
   enumeration: (schema) => ({
     toJson: identity,
     fromJson(json, name) {

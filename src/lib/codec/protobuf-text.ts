@@ -35,7 +35,7 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
   latin1: declareScalar('bytes'),
   flag: declareScalar('bool'),
   bit: declareScalar('bool'),
-  presenceFlag: declareScalar('bool'),
+  literalTrue: declareScalar('bool'),
   enumeration({ names }) {
     return (name, { declarations }) => {
       const values = names.map((value, number) => `${name}_${value ?? `unused${number}`}`);

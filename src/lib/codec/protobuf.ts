@@ -79,7 +79,7 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
   latin1: () => latin1,
   flag: () => flag,
   bit: () => flag,
-  presenceFlag: () => flag,
+  literalTrue: () => flag,
   enumeration: (schema) => ({
     ...integer(schema),
     write: (writer, value: string | number) =>

@@ -16,7 +16,7 @@ interface Kinds {
   readonly latin1: object;
   readonly flag: object;
   readonly bit: object;
-  readonly presenceFlag: object;
+  readonly literalTrue: object;
   readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
   readonly withPresenceByte: { readonly value: SchemaNode };
   readonly array: { readonly item: SchemaNode; readonly max: number };

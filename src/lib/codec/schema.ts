@@ -95,8 +95,8 @@ export const bool: Schema<boolean> = { kind: 'flag', defaultValue: false };
 /** A boolean that takes one bit. All `packedBool` fields of a struct share one byte, which follows its other fields. */
 export const packedBool: Schema<boolean> = { kind: 'bit', defaultValue: false };
 
-/** A field that has no value, and is only present or absent. Use it with {@link optional}. */
-export const presenceFlag: Schema<true> = { kind: 'presenceFlag' };
+/** A field that is either `true` or absent. Use it with {@link optional}. */
+export const literalTrue: Schema<true> = { kind: 'literalTrue' };
 
 /** One of the given names. Pass undefined to reserve the number of a name that was removed. */
 export function enumeration<const T extends string>(...names: readonly (T | undefined)[]): Schema<T> {

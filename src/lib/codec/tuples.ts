@@ -90,7 +90,7 @@ const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncod
   latin1: () => LATIN1,
   flag: () => FLAG,
   bit: () => FLAG,
-  presenceFlag: () => ({ write: () => true, read: (tuple) => tuple === true || reject('true') }),
+  literalTrue: () => ({ write: () => true, read: (tuple) => tuple === true || reject('true') }),
   enumeration: ({ names }) => ({
     write: (name: string) => names.indexOf(name),
     read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? reject('a known enum value'),

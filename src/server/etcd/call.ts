@@ -3,7 +3,7 @@
  */
 import { Deque } from '../../lib/deque.ts';
 import { type ConnectionAdmission, Permit } from '../admission.ts';
-import { type Context, type Input, type Method, type Output, isOpenEnded } from './context.ts';
+import { type Context, type Input, type Method, type Output, isLongLived } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { type CallOutcome, MEMORY_BUDGET_FULL, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
 
@@ -74,7 +74,7 @@ export function openCall(
   const counters = context.metrics.getCallCounters(method);
   counters.startedCount += 1;
   const input = method.open(context, output);
-  if (isOpenEnded(method)) admission.openStream(output);
+  if (isLongLived(method)) admission.openStream(output);
   const batchRunner = method.isStream ? new BatchRunner(scheduleTask) : undefined;
   let hasRequest = false;
   let permit: Permit | undefined;
@@ -91,7 +91,7 @@ export function openCall(
       // A unary call has only one request, so further ones are ignored.
       if (hasRequest) return;
       hasRequest = true;
-      if (isOpenEnded(method)) return deliver(request);
+      if (isLongLived(method)) return deliver(request);
       permit = new Permit(() => deliver(request));
       admission.requests.acquire(permit);
     },

@@ -34,7 +34,7 @@ export interface Output<Res> extends Caller {
   /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
   /**
-   * Reserves memory for the responses. The open-ended calls of a connection share one controller, and all other calls share
+   * Reserves memory for the responses. The long-lived calls of a connection share one controller, and all other calls share
    * another.
    */
   readonly admission: AdmissionController;
@@ -80,7 +80,7 @@ export interface Method<Req, Res> {
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
-export function isOpenEnded({
+export function isLongLived({
   isStream,
   mayBlockIndefinitely,
 }: Pick<Method<unknown, unknown>, 'isStream' | 'mayBlockIndefinitely'>): boolean {

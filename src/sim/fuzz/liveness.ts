@@ -235,8 +235,8 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
     ...healthyIds.concat(slowIds).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
   );
   let highestCommit = 0;
-  // Meanwhile, requests time out. Their retries pile up behind the old entries and delay acknowledgements further, so a shrinking
-  // backlog of uncommitted entries also counts as progress.
+  // While the old entries commit, requests time out and their retries build a backlog of uncommitted entries. Working off that
+  // backlog also counts as progress.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
     const raft = findLeaderAndMembers(run, healthyIds, slowIds)?.[0]?.observation?.raft;

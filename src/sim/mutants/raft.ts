@@ -98,7 +98,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     matchAfterAck: (_match, acknowledged) => acknowledged,
   }),
   // openraft #1802: an entry was committed on two of five nodes.
-  defineMutant('commits-one-short', 'An entry is committed with one copy fewer than a majority.', {
+  defineMutant('commits-without-majority', 'An entry is committed with one copy fewer than a majority.', {
     replicatedIndex: (quorums, match) =>
       Math.min(
         ...quorums.map(

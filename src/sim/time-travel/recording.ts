@@ -10,7 +10,7 @@ import {
   bool,
   float,
   array,
-  presenceFlag,
+  literalTrue,
   natural,
   enumeration,
   optional,
@@ -90,7 +90,7 @@ const anyAction: Schema<VirtualAction> = taggedUnion({
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
   clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: truncatedText }],
-  request: [17, { node, id: natural(1), forward: bool, retryInNodeSession: optional(presenceFlag), request }],
+  request: [17, { node, id: natural(1), forward: bool, retryInNodeSession: optional(literalTrue), request }],
   cutPower: [18, { node }],
   timeout: [19, { node }],
 });

@@ -11,7 +11,7 @@ test.each([
   [3, {}],
   // With this seed, a follower with a fast clock forgets its leader early.
   [158, { extensions: ['pre-vote'] }],
-  [1, { extensions: [], mutantName: 'commits-one-short' }],
+  [1, { extensions: [], mutantName: 'commits-without-majority' }],
   [1, { extensions: [], mutantName: 'half-is-a-majority' }],
 ] as const)('the predictions come true for seed %i with %j', async (seed, context) => {
   // The run must have exercised more than three kinds of prediction.

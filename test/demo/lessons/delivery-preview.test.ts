@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { previewDelivery } from '../../../src/demo/lessons/delivery-preview.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 import { expectTruePredictions } from './predictions.ts';
 
 const LAGGING_LOG_SCRIPT =
@@ -41,7 +41,7 @@ test.each([
 
 test.each([{}, { extensions: [] }])(
   'predicts what the real nodes do, with %j',
-  markLongIfTitleMatches(/extensions/),
+  markMatchingTestsAsLong(/extensions/),
   async (context) => {
     // The run must have exercised more than four kinds of prediction.
     expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);

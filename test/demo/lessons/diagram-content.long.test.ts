@@ -121,7 +121,7 @@ const RULE_VIOLATION_TEXTS: Readonly<Record<string, RegExp>> = {
   'half-is-a-majority': /only 2 of 4 servers/,
   'counts-votes-twice': /receives the same vote from n\d more than once/,
   'forgets-its-vote': /restarts\. Its `votedFor` is empty/,
-  'commits-one-short': /only 2 of 5 servers and \*\*commits/,
+  'commits-without-majority': /only 2 of 5 servers and \*\*commits/,
   'commits-old-terms-by-counting': /counts 3 replicas and \*\*commits\*\* this entry of term/,
   'any-log-wins': /although the log of n\d is more up-to-date/,
   'longest-log-wins': /although the log of n\d is more up-to-date/,
@@ -154,7 +154,7 @@ describe('the solution of a level', () => {
       expectStoryMatchesTrace(story, trace);
       expectTimeOrder(story, trace);
       expectValidLayout(story, trace);
-      if (level.mutantName === undefined) return expect(story.property).toBeUndefined();
+      if (level.mutantName === undefined) return expect(story.violatedProperty).toBeUndefined();
       expect(story.steps.at(-1)).toMatchObject({
         frameIndex: violation?.frameIndex,
         server: { id: violation?.servers[0] },

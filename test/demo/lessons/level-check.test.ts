@@ -6,7 +6,7 @@ import { findNearMissFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const LEVEL_SOURCE = `# A new leader
 # cluster: 3 nodes, n1 n3 first
@@ -114,7 +114,7 @@ test.each([
   ['try: crash n3', 'try: timeout n2', 'The wrong attempt "timeout n2" (line 7) solves the level'],
 ])(
   'reports the problem of a level in which %j is replaced by %j',
-  markLongIfTitleMatches(/remove n3|add learner/),
+  markMatchingTestsAsLong(/remove n3|add learner/),
   async (original, replacement, expectedMessage) => {
     expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
       expect.stringContaining(expectedMessage),

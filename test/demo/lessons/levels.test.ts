@@ -8,7 +8,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { startExecutor } from './start-executor.ts';
@@ -39,7 +39,7 @@ const SAMPLE_LEVELS = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.cha
 
 test.each(SAMPLE_LEVELS)(
   '$name is solved by its solution',
-  markLongIfTitleMatches(/reads-need-a-majority/),
+  markMatchingTestsAsLong(/reads-need-a-majority/),
   async (level) => {
     const { evidence } = await playLevel(level, level.solution, executor);
     expect(evidence?.length).toBe(level.goals.length);
@@ -48,7 +48,7 @@ test.each(SAMPLE_LEVELS)(
 
 test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
   'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  markLongIfTitleMatches(/figure-8|committed-without-a-majority/),
+  markMatchingTestsAsLong(/figure-8|committed-without-a-majority/),
   async (name) => {
     const level = defined(
       LEVELS.find((each) => each.name === name),

@@ -6,7 +6,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 let executor: Executor;
 
@@ -137,7 +137,7 @@ function expectFacts(expectedFacts: readonly string[], fromIndex: number): void 
 
 test.each(TOUR)(
   'the texts of the page "$title" agree with the state of the servers',
-  markLongIfTitleMatches(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
+  markMatchingTestsAsLong(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
   async (page) => {
     const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
     await startLesson(page, executor);

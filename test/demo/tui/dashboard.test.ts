@@ -7,7 +7,7 @@ import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboar
 import { makePrintable, measureWidth } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
 const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
@@ -32,7 +32,7 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINA
 describe('a frame', () => {
   test.each([1, 5, 9])(
     'of %i nodes fits every terminal size, with faults and notices, on each page of the dashboard',
-    markLongIfTitleMatches(/of [19] nodes/),
+    markMatchingTestsAsLong(/of [19] nodes/),
     async (nodeCount) => {
       const { type, draw } = await openSession(nodeCount, 'lsm');
       await type(':load 2\r');

@@ -1,12 +1,12 @@
 /** Tests that the steps of the tour explain what happened in a simulated cluster, and claim nothing that did not happen. */
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { startStudent } from './student.ts';
 
 test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   'explains what happens to $nodes nodes with seed $seed',
-  markLongIfTitleMatches(/to [459] nodes/),
+  markMatchingTestsAsLong(/to [459] nodes/),
   async ({ nodes, seed }) => {
     const student = await startStudent(nodes, seed, 'load 2');
     const { cluster } = student.executor;

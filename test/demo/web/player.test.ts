@@ -7,7 +7,7 @@ import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
@@ -140,7 +140,7 @@ describe('playback', () => {
 describe('a shared link', () => {
   test.each(['', 'free'])(
     'reopens the same run of the scene "%s", even if the link omits the scene',
-    markLongIfTitleMatches(/free/),
+    markMatchingTestsAsLong(/free/),
     async (sceneName) => {
       const player = await openPlayer(sceneName);
       for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {

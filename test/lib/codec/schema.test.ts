@@ -16,7 +16,7 @@ import {
   integer,
   latin1,
   array,
-  presenceFlag,
+  literalTrue,
   natural,
   clampedInteger,
   recursive,
@@ -62,7 +62,7 @@ describe('struct()', () => {
       left: optional(natural()),
       number: natural(),
       maybe: orUndefined(text(10)),
-      marked: optional(presenceFlag),
+      marked: optional(literalTrue),
       hidden: packedBool,
     }),
   );
@@ -153,7 +153,7 @@ describe('nested()', () => {
 describe('the binary, Protobuf and JSON codecs', () => {
   type Tree = { readonly kind: 'leaf'; readonly mark?: true } | { readonly kind: 'node'; readonly of: readonly Tree[] };
   const tree: Schema<Tree> = taggedUnion({
-    leaf: [0, { mark: optional(presenceFlag) }],
+    leaf: [0, { mark: optional(literalTrue) }],
     node: [7, { of: array(recursive((): Schema<Tree> => tree, 1, 9)) }],
   });
   const schemaWithAllFieldKinds = struct({

@@ -6,7 +6,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
   SLICE_BYTES,
@@ -48,7 +48,7 @@ describe('a follower that is far behind', () => {
 
   test.each([1, 2, 3, 4])(
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
-    markLongIfTitleMatches(/seed (?!1$)/),
+    markMatchingTestsAsLong(/seed (?!1$)/),
     (seed) => {
       const { network } = startWithSnapshot({ keyCount: 60, valueBytes: 30_000, seed });
       degradeLinks(network, { lossChance: 0.1, duplicateChance: 0.2, reorderChance: 1, jitterMs: 5 });

@@ -2,7 +2,7 @@
 import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
@@ -10,7 +10,7 @@ import { GrpcClient } from './grpc-client.ts';
 
 const getPorts = useCluster();
 
-describe.each(ROLES)('a %s', markLongIfTitleMatches(/follower/), (role) => {
+describe.each(ROLES)('a %s', markMatchingTestsAsLong(/follower/), (role) => {
   testScripts(
     new URL('scripts/calls', import.meta.url),
     async (source) => {
@@ -22,6 +22,6 @@ describe.each(ROLES)('a %s', markLongIfTitleMatches(/follower/), (role) => {
       client.close();
       return output;
     },
-    markLongIfTitleMatches(/random-ranges/),
+    markMatchingTestsAsLong(/random-ranges/),
   );
 });

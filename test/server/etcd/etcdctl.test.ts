@@ -10,12 +10,12 @@ import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const getPorts = useCluster();
 
 describe('etcdctl', skipBecause(ETCDCTL_SKIP_REASON), () => {
-  describe.each(ROLES)('at a %s', markLongIfTitleMatches(/leader/), (role) => {
+  describe.each(ROLES)('at a %s', markMatchingTestsAsLong(/leader/), (role) => {
     testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
   });
 });

@@ -7,7 +7,7 @@ import { isObject } from '../../../src/lib/validate.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { type CallOutput, type ClientState, openCall } from '../../../src/server/etcd/call.ts';
-import { Context, isOpenEnded } from '../../../src/server/etcd/context.ts';
+import { Context, isLongLived } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
@@ -116,7 +116,7 @@ test('every method responds to every request', () => {
     }
     call.end();
     call.close();
-    if (!isOpenEnded(method)) expect(output.isEnded, `${path} ${JSON.stringify(json)}`).toBe(true);
+    if (!isLongLived(method)) expect(output.isEnded, `${path} ${JSON.stringify(json)}`).toBe(true);
     if (output.failure === undefined) counts.succeeded += 1;
     else counts.rejected += 1;
   }

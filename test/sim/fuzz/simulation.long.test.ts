@@ -38,7 +38,7 @@ describe('a run', () => {
 });
 
 describe('a run detects nodes that', () => {
-  test.each(['truncates-on-every-append', 'commits-one-short'])('have the injected bug %s', (mutantName) => {
+  test.each(['truncates-on-every-append', 'commits-without-majority'])('have the injected bug %s', (mutantName) => {
     const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
       (seed) => createSeedRunner('full')({ seed, mutantName }, mutantRegistry).failure !== undefined,
     );
@@ -46,7 +46,7 @@ describe('a run detects nodes that', () => {
   });
 
   test('have an injected bug, and reports the faults that led to the violation', () => {
-    const { failure } = createSeedRunner('full')({ seed: 1, mutantName: 'commits-one-short' }, mutantRegistry);
+    const { failure } = createSeedRunner('full')({ seed: 1, mutantName: 'commits-without-majority' }, mutantRegistry);
     expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { findCodeBlocks, compileExample } from '../../support/readme.ts';
 
 const README = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
@@ -40,7 +40,7 @@ function formatReport(error: unknown): string {
 
 test.each(BUG_EXAMPLES)(
   '%s: the bug is found, and reported as the README shows',
-  markLongIfTitleMatches(/^(?!visits)/),
+  markMatchingTestsAsLong(/^(?!visits)/),
   async (marker) => {
     const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
     expect(`${formatReport(error)}\n`).toBe(findCodeBlocks(marker, README)[1]);

@@ -53,14 +53,14 @@ async function writeToMinority(executor: Executor): Promise<void> {
 }
 
 test('a write is lost if two of five nodes count as a majority', async () => {
-  const executor = await startExecutor('commits-one-short');
+  const executor = await startExecutor('commits-without-majority');
   await writeToMinority(executor);
   const { violation } = executor.history.status;
   expect(violation?.lines.map(({ text }) => text)).toEqual(['set "color" to "red"', 'get "color" saw nothing']);
 });
 
 test('"expect history" fails with the responses that contradict each other', async () => {
-  const executor = await startExecutor('commits-one-short');
+  const executor = await startExecutor('commits-without-majority');
   expect(await runCommand(executor, 'expect history')).toEqual({ text: 'Yes: history' });
   await writeToMinority(executor);
   const violationText = 'set "color" to "red", then get "color" saw nothing';

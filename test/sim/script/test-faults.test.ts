@@ -6,7 +6,7 @@ import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 /** The gRPC status code `Unavailable`. */
 const UNAVAILABLE = 14;
@@ -280,7 +280,7 @@ describe('reset', () => {
     'remove n1\nremove n2\ncrash n3',
   ])(
     'undoes %j',
-    markLongIfTitleMatches(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe|add learner|(?:lose response|fail 3) \/jobs)/),
+    markMatchingTestsAsLong(/\\n|"(?:restart|rejoin|disk|clock|heal|wipe|add learner|(?:lose response|fail 3) \/jobs)/),
     async (script) => {
       await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
       await put('a');

@@ -4,7 +4,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 
 const KV = '/etcdserverpb.KV';
 const LEASE = '/etcdserverpb.Lease';
@@ -61,7 +61,7 @@ test.each(['run', 'stop'])(
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',
-  markLongIfTitleMatches(/freeze|disk|load/),
+  markMatchingTestsAsLong(/freeze|disk|load/),
   async (fault) => {
     await run(`transfer n1\n${fault}`);
     await put('first');

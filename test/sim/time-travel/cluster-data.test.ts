@@ -7,7 +7,7 @@ import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const SCRIPT = [
   'run until leader',
@@ -52,7 +52,7 @@ async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<
 
 test.each(['memory', 'lsm'] as const)(
   'a run has the same hash in memory and in a directory, with the %s engine',
-  markLongIfTitleMatches(/lsm/),
+  markMatchingTestsAsLong(/lsm/),
   async (engine) => {
     const dataDir = mkdtempSync(join(tmpdir(), 'oxide-kv-home-'));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));

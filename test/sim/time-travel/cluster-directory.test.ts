@@ -9,7 +9,7 @@ import { Cluster } from '../../../src/cluster/cluster.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { until } from '../../cluster/support.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const folders: string[] = [];
 afterEach(() => {
@@ -39,7 +39,7 @@ async function inspect(path: string): Promise<string> {
 describe('the data directory of a VirtualCluster', () => {
   test.each(['memory', 'lsm'] as const)(
     'can be read while in use, and reused by later clusters, with the %s engine',
-    markLongIfTitleMatches(/lsm/),
+    markMatchingTestsAsLong(/lsm/),
     async (engine) => {
       const dataDir = createTempDirectory();
       const first = await startCluster({ dataDir, engine, nodes: 3 });

@@ -7,7 +7,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { TestServer, type TestServerOptions } from '../../../src/sim/script/test-server.ts';
 import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 /** The key "a" in base64. */
 const KEY = 'YQ==';
@@ -66,7 +66,7 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
   'a write in flight is applied once and seen once by a watch, no matter when the fault "%s" hits the leader',
-  markLongIfTitleMatches(/freeze|isolate/),
+  markMatchingTestsAsLong(/freeze|isolate/),
   async (fault) => {
     const { store, run, put, watch } = await startStore();
     const { cluster } = store;

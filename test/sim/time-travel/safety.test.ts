@@ -4,7 +4,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 /**
  * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F follower, X
@@ -84,7 +84,7 @@ describe('a mutant with one Raft rule switched off', () => {
       'RequestVote reply',
     ],
     [
-      'commits-one-short',
+      'commits-without-majority',
       'Leader Completeness',
       5,
       `${ELECTION_SCRIPT}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
@@ -134,7 +134,7 @@ describe('a mutant with one Raft rule switched off', () => {
     ],
   ])(
     '%s violates %s, and the same script on correct nodes does not',
-    markLongIfTitleMatches(/commits-one-short|trusts-one-peer|applies-retries-twice/),
+    markMatchingTestsAsLong(/commits-without-majority|trusts-one-peer|applies-retries-twice/),
     async (mutantName, property, nodes, script, causeMessageName) => {
       const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
       await withExecutor({ ...setup, mutantName }, async (executor) => {

@@ -6,7 +6,7 @@ import { runCommands, withExecutor } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>
   withExecutor(
-    { nodes: 5, timeoutOrder: [1, 3], extensions: [], mutantName: 'commits-one-short' },
+    { nodes: 5, timeoutOrder: [1, 3], extensions: [], mutantName: 'commits-without-majority' },
     async (executor) => {
       const { time } = executor;
       await runCommands(

@@ -5,7 +5,7 @@ import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { LONG, markLongIfTitleMatches } from '../../support/long.ts';
+import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
 import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
 /** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
@@ -91,7 +91,7 @@ describe('a trace', () => {
 
   test.each([1, 2])(
     'matches the status of the nodes and accounts for every message, under random faults with seed %i',
-    markLongIfTitleMatches(/seed 2/),
+    markMatchingTestsAsLong(/seed 2/),
     (seed) =>
       withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
         await runRandomCommands(executor, seed, 25, () => {

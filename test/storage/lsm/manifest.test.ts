@@ -18,7 +18,7 @@ import {
 } from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder, formatHex32 } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
-import { markLongIfTitleMatches } from '../../support/long.ts';
+import { markMatchingTestsAsLong } from '../../support/long.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { failNthCall } from '../../support/disk-faults.ts';
 
@@ -310,7 +310,7 @@ describe('Manifest with power cuts and disk errors', () => {
 
   test.each(FAULTS)(
     'after %o at any call, recovery finds the completed edits and possibly the one in progress, and makes them durable',
-    markLongIfTitleMatches(/errno/),
+    markMatchingTestsAsLong(/errno/),
     (fault) => {
       for (const editBytesMax of [1, 700, 1_000_000]) {
         for (let n = 1, totalCallCount = Infinity; n <= totalCallCount; n++) {

@@ -22,7 +22,7 @@ partition n1 n2 | n3 n4
 run until two leaders`,
   `# Committed without a majority
 # cluster: 5 nodes, n1 n3 first
-# broken: commits-one-short
+# broken: commits-without-majority
 # tools: partition, isolate, set, crash, heal
 # text: A leader commits an entry of its term once a majority stores it: three of these five servers. **In this level, two are enough.** Let n1 commit an entry, and get a leader elected that does not have it.
 # goal: violated Leader Completeness

@@ -122,17 +122,15 @@ export class Replica {
 }
 
 /**
- * Returns whether the first node rejects the handshake of the second. This happens if the second node is a member that has
- * rejoined with a new disk, and neither node has the log entry that re-added it yet.
+ * Returns whether `receiver` rejects the handshake of `peer`. It rejects a peer that was removed and re-added with an empty disk,
+ * until one of the two has the log entry that re-adds the peer.
  */
-export function rejectsHandshake(
-  { memoryLog: { config } }: Replica,
-  { id, disk, memoryLog: peerLog }: Replica,
-): boolean {
-  const joinIndex = config.since.get(id) ?? 0;
+export function rejectsHandshake(receiver: Replica, peer: Replica): boolean {
+  // `config.since` maps each member to the index of the log entry that added it.
+  const getAddedAtIndex = ({ memoryLog }: Replica): number => memoryLog.config.since.get(peer.id) ?? 0;
   return (
-    listMembers(config).includes(id) &&
-    joinIndex < disk.createdAtIndex &&
-    (peerLog.config.since.get(id) ?? 0) <= joinIndex
+    listMembers(receiver.memoryLog.config).includes(peer.id) &&
+    getAddedAtIndex(receiver) < peer.disk.createdAtIndex &&
+    getAddedAtIndex(peer) <= getAddedAtIndex(receiver)
   );
 }

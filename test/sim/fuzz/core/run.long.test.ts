@@ -68,7 +68,10 @@ describe('runCore()', () => {
 
   it('traces each event as a line', () => {
     const lines: string[] = [];
-    runCore({ seed: 3, mutantName: 'commits-one-short', trace: (line) => void lines.push(line) }, mutantRegistry);
+    runCore(
+      { seed: 3, mutantName: 'commits-without-majority', trace: (line) => void lines.push(line) },
+      mutantRegistry,
+    );
     expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
     expect(lines.every((line) => /^ *\d+\.\d{3} {2}\S/.test(line))).toBe(true);
   });
@@ -78,7 +81,7 @@ describe('the simulator finds injected bugs', () => {
   it.each([
     ['half-is-a-majority', 'election safety'],
     ['replies-before-sync', 'durable before reply'],
-    ['commits-one-short', 'committed is durable'],
+    ['commits-without-majority', 'committed is durable'],
     ['lowers-the-match-index', 'monotonic state'],
     ['never-steps-down', 'availability'],
     ['votes-despite-a-live-leader', 'availability'],
