@@ -37,7 +37,7 @@ import { Listeners } from './listeners.ts';
 import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
-import { findStatusWithNewestConfig, buildClusterView } from './cluster-view.ts';
+import { findLeader, findStatusWithNewestConfig, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
 import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
@@ -304,7 +304,6 @@ export class Cluster implements ClusterHandle {
     }));
     const view = buildClusterView(nodes, {
       atMs: performance.now() - this.#startedMs,
-      leader: this.#leaderId,
       links: this.#network.faultyLinks,
     });
     return { ...view, transport: this.#options.transport ?? 'channel' };
@@ -477,26 +476,13 @@ export class Cluster implements ClusterHandle {
   #refresh(): void {
     // No view is published while the cluster starts, because the first view must contain all nodes.
     if (this.#refreshTimer === undefined) return;
-    const leader = this.#findLeader();
+    const leader = findLeader(this.#nodes);
     if (leader !== this.#leaderId) {
       this.#leaderId = leader;
       for (const transport of this.#clients.values()) transport.setLeader(leader);
     }
     this.#emitEvents();
     if (this.#viewListeners.size > 0) this.#viewListeners.notify(this.view());
-  }
-
-  /** Returns the running node that reports itself as leader in the highest term, or 0 if there is none. */
-  #findLeader(): number {
-    let leaderId = 0;
-    let leaderTerm = 0;
-    for (const node of this.#nodes) {
-      const status = node.state === 'running' ? node.status : undefined;
-      if (status?.raft.role !== 'leader' || status.raft.term < leaderTerm) continue;
-      leaderId = node.id;
-      leaderTerm = status.raft.term;
-    }
-    return leaderId;
   }
 
   #logAction(node: number, detail: ActionDetail, text: string): void {
@@ -521,7 +507,7 @@ export class Cluster implements ClusterHandle {
 
   async #stop(): Promise<void> {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
-    const leaderId = this.#findLeader();
+    const leaderId = findLeader(this.#nodes);
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
     // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the other nodes
     // still receive that entry.

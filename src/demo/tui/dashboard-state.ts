@@ -1,4 +1,5 @@
 /** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
+import { isUp } from '../../cluster/cluster-view.ts';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
@@ -59,13 +60,14 @@ export interface ClusterSummary
 /** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
 export interface NodeSummary {
   readonly id: number;
-  readonly role: Role | 'learner' | 'down';
+  readonly role: Role | 'learner' | 'starting' | 'down';
   readonly state: NodeView['state'];
   /** The faults of the node, in a word or two each, with the most severe first. */
   readonly faults: readonly string[];
   readonly threadId: number | undefined;
   readonly term: number;
   readonly votedFor: number;
+  /** `commitIndex` and `lastApplied` are volatile. For a node that is not up, they serve only to mark entries as committed. */
   readonly commitIndex: number;
   readonly lastApplied: number;
   /** The log has the entries from `firstIndex` to `lastIndex`. Earlier ones were compacted into a snapshot. */
@@ -132,7 +134,8 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
 
 function findRole({ state, memberRole, status }: NodeView): NodeSummary['role'] {
   if (state === 'crashed' || state === 'stopped') return 'down';
-  return isLearner(memberRole) ? 'learner' : (status?.raft.role ?? 'follower');
+  if (state === 'starting' || status === undefined) return 'starting';
+  return isLearner(memberRole) ? 'learner' : status.raft.role;
 }
 
 function listFaults(node: NodeView, view: ClusterView): readonly string[] {
@@ -144,10 +147,11 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
       blocked && nodes.some((other) => other.id === to && other.group === group && !other.isIsolated),
   );
   const { disk, clock } = hardware;
+  const storage = status?.storage ?? 'ok';
   return [
     state !== 'running' && state,
     isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
-    disk === 'healthy' ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}` : `disk ${disk}`,
+    disk === 'healthy' ? isUp(node) && storage !== 'ok' && `disk ${storage}` : `disk ${disk}`,
     clock !== 'normal' && `clock ${clock}`,
     !isIsolated && isLinkCut && 'link cut',
     outgoingLinks.some(({ loss }) => loss > 0) && 'lossy link',

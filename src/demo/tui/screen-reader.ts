@@ -1,5 +1,6 @@
 /** The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line by line. */
 import type { Readable } from 'node:stream';
+import { isUp } from '../../cluster/cluster-view.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import { COMMANDS } from '../../sim/script/commands.ts';
@@ -113,8 +114,9 @@ function describePage(page: TourPage | undefined): string | undefined {
 function describeStatus({ cluster, summary }: Executor): readonly string[] {
   const view = cluster.view();
   const { leader, time } = view;
-  const nodes = summarizeNodes(view).map(({ id, role, term, lastIndex, commitIndex, faults }) => {
-    const details = [`${role} in term ${term}`, `last index ${lastIndex}`, `commit index ${commitIndex}`, ...faults];
+  const nodes = summarizeNodes(view).map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
+    const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
+    const details = [`${role} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
     const client = findNode(view, id)?.client ?? '';
     return `n${id} is ${details.join(', ')}${client && `, client port ${client}`}`;
   });

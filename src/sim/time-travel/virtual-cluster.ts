@@ -372,18 +372,14 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   #buildPresentView(): ClusterViewWithTime {
-    const { scheduler, network } = this.#run;
+    const { network } = this.#run;
     const nodes = this.#nodes.all.map((node) => ({
       ...node.view(),
       isIsolated: network.isIsolated(node.id),
       group: network.getGroupName(node.id),
     }));
     return {
-      ...buildClusterView(nodes, {
-        atMs: this.time.nowMs(),
-        leader: scheduler.leader,
-        links: network.faultyLinks,
-      }),
+      ...buildClusterView(nodes, { atMs: this.time.nowMs(), links: network.faultyLinks }),
       time: {
         isRunning: this.#clock.isRunning,
         isPast: false,

@@ -174,7 +174,7 @@ describe('VirtualCluster', () => {
     const firstLeader = getLeader();
     await user.beginCommands(`freeze n${firstLeader}`);
     expect(getState(firstLeader)).toBe('frozen');
-    await user.stepUntil(() => getLeader() !== firstLeader);
+    await user.stepUntil(() => getLeader() !== firstLeader && getLeader() !== 0);
     const secondLeader = getLeader();
     await user.beginCommands(`thaw n${firstLeader}`);
     expect(getState(firstLeader)).toBe('running');

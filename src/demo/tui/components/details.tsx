@@ -1,6 +1,7 @@
 /** The details of one node: its state, named as in Figure 2 of the Raft paper, and its storage. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
+import { isUp } from '../../../cluster/cluster-view.ts';
 import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
 import type { Size } from '../layout.ts';
@@ -14,7 +15,7 @@ type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
 type Row = string | readonly [name: string, value: string | number];
 
-/** Shows the details of a node. For a node that is not running, it shows the last status that the node reported. */
+/** Shows the details of a node. For a node that is not up, it shows only the persistent state that the node last reported. */
 export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProps): ReactNode {
   if (inspectedNode === undefined) return undefined;
   const { id, state, reason, threadId, client, status } = inspectedNode;
@@ -23,7 +24,7 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
     .join(' · ');
   const problemText = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
   const warnings = problemText === '' ? [] : wrap(problemText, size.width - 4, 2);
-  const lists = status === undefined ? [] : arrangeColumns(status, size.width);
+  const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),
     height: size.height - 2 - warnings.length,
@@ -40,8 +41,8 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
   );
 }
 
-function arrangeColumns(status: Status, width: number): readonly (readonly Row[])[] {
-  const [raft, storage, entries] = [listRaftState(status), listStorage(status), listEntries(status)];
+function arrangeColumns(status: Status, isNodeUp: boolean, width: number): readonly (readonly Row[])[] {
+  const [raft, storage, entries] = [listRaftState(status, isNodeUp), listStorage(status), listEntries(status)];
   return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
 }
 
@@ -65,17 +66,16 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
   );
 }
 
-function listRaftState({ raft, local }: Status): readonly Row[] {
+function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row[] {
   const { role, term, vote, first, last, commit, applied, leader, peers } = raft;
-  const commonRows: Row[] = [
-    'Persistent state',
+  const persistentRows: Row[] = [
     ['currentTerm', term],
     ['votedFor', formatNode(vote)],
     ['log[]', last.index < first ? 'empty' : `${first}–${last.index}`],
-    'Volatile state',
-    ['commitIndex', commit],
-    ['lastApplied', applied],
   ];
+  if (!isNodeUp) return ['Persistent state, last seen', ...persistentRows];
+  const volatileRows: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
+  const commonRows = ['Persistent state', ...persistentRows, ...volatileRows];
   if (role !== 'leader') {
     const timeout = `${Math.round(local.timerTotalMs)} ms`;
     return [...commonRows, ['leader', formatNode(leader)], ['timeout', timeout]];

@@ -1,6 +1,7 @@
 /** The nodes: cards above their logs in a large terminal, and one table in a small one. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
+import { isUp } from '../../../cluster/cluster-view.ts';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../dashboard-state.ts';
@@ -41,8 +42,8 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
           {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
         </Span>
       </SpaceBetween>
-      {drawField('commitIndex', node.commitIndex)}
-      {drawField('lastApplied', node.lastApplied)}
+      {drawField('commitIndex', isUp(node) ? node.commitIndex : '–')}
+      {drawField('lastApplied', isUp(node) ? node.lastApplied : '–')}
       {drawField('votedFor', formatNode(node.votedFor))}
       {dashboard.summary.time === undefined
         ? drawField('thread', node.threadId ?? '–')
@@ -108,7 +109,7 @@ function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: nu
         {alignLeft(name, 9)}
       </Span>
       <Span>{alignRight(node.term, 4)}</Span>
-      <Span bold>{alignRight(node.commitIndex, 7)}</Span>
+      <Span bold>{alignRight(isUp(node) ? node.commitIndex : '–', 7)}</Span>
       {hasThreads && <Muted>{alignRight(node.threadId ?? '–', 4)}</Muted>}
       <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
     </>

@@ -32,6 +32,7 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
   preCandidate: { symbol: '◇', name: 'pre-vote', tone: 'warning' },
   follower: { symbol: '○', name: 'follower', tone: 'plain' },
   learner: { symbol: '△', name: 'learner', tone: 'plain' },
+  starting: { symbol: '◌', name: 'starting', tone: 'warning' },
   down: { symbol: '×', name: 'down', tone: 'bad' },
 };
 
