@@ -49,7 +49,7 @@ export function isUp({ state }: Pick<NodeView, 'state'>): boolean {
 function dropLostState({ state, status }: Pick<NodeView, 'state' | 'status'>): NodeView['status'] {
   if (status === undefined || isUp({ state })) return status;
   const raft = { ...status.raft, role: 'follower', leader: 0, peers: [], votes: [] } as const;
-  return { ...status, raft, leader: undefined, problems: [] };
+  return { ...status, raft, leader: undefined, problems: [], local: { ...status.local, isRefused: false } };
 }
 
 /** Returns the node status that has the newest configuration. If several statuses have it, the leader's status is preferred. */

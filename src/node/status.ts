@@ -9,6 +9,7 @@ import { type Config, decodeConfig, describeConfig, isJoint, isVoter, listMember
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
+import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
 import type { Peers } from './peers.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
@@ -24,8 +25,9 @@ export interface StatusContext {
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
-  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'getLastEntries'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly handshakes: Pick<Handshakes, 'isRejected'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
   failStorage(error: unknown): void;
@@ -63,6 +65,8 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
   const status = buildStatus(node);
   const local = {
     failure: node.quota.failureReason,
+    isRefused: node.handshakes.isRejected,
+    silentPeers: node.raft.silentPeers,
     timerTotalMs,
     log: summarizeLogTail(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),

@@ -500,6 +500,8 @@ export class FakeCluster implements ClusterHandle {
       engine: node.engine ?? { kind: 'memory', versions: log.length, bytes: 61 * log.length },
       local: {
         failure: undefined,
+        isRefused: false,
+        silentPeers: [],
         timerTotalMs: totalMs,
         terms: [],
         log: log.slice(-16),

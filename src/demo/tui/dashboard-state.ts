@@ -7,7 +7,7 @@ import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { ClusterViewWithTime, TimeView } from '../../sim/time-travel/view.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
-import { findNode, isInMinority } from './queries.ts';
+import { findNode, isFollowingLeader, isInMinority, isVoter } from './queries.ts';
 import type { TourPage } from './tour.ts';
 
 /** The state of one frame of the dashboard. All texts in it are safe to print, except those of `inspectedNode`. */
@@ -45,7 +45,9 @@ export interface UiState {
 /** The state of the cluster as a whole. */
 export interface ClusterSummary
   extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
-  /** The client address (`host:port`) of a running node. It is empty if the nodes do not listen for clients. */
+  /** `HEALTHY` means that every voter follows the leader. An injected fault counts only once the nodes feel its effect. */
+  readonly health: 'HEALTHY' | 'DEGRADED' | 'NO LEADER';
+  /** The client address (`host:port`) of a running node, if possible of one that follows the leader. It is empty if the nodes do not listen for clients. */
   readonly clientAddress: string;
   /** The rate of the generated write load, in writes per second. */
   readonly loadRate: number;
@@ -60,8 +62,9 @@ export interface ClusterSummary
 /** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
 export interface NodeSummary {
   readonly id: number;
-  readonly role: Role | 'learner' | 'starting' | 'down';
+  readonly role: Role | 'learner' | 'starting' | 'refused' | 'down';
   readonly state: NodeView['state'];
+  readonly memberRole: NodeView['memberRole'];
   /** The faults of the node, in a word or two each, with the most severe first. */
   readonly faults: readonly string[];
   readonly threadId: number | undefined;
@@ -88,13 +91,16 @@ export interface EventLine extends EventText {
 /** Summarizes a cluster, and the history of the requests that the executor has sent to it. */
 export function summarizeCluster(view: ClusterViewWithTime, executor: Executor): ClusterSummary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
+  const followers = view.nodes.filter((node) => isFollowingLeader(view, node));
+  const isHealthy = view.nodes.filter(isVoter).every((node) => followers.includes(node));
   return {
     ...executor.summary,
+    health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
     leader,
     term,
     runningCount,
     quorum,
-    clientAddress: view.nodes.find(({ state, isIsolated }) => state === 'running' && !isIsolated)?.client ?? '',
+    clientAddress: (followers[0] ?? view.nodes.find(({ state }) => state === 'running'))?.client ?? '',
     loadRate: executor.workload.rate,
     baseDelayMs: executor.cluster.baseDelayMs,
     transport: view.transport,
@@ -107,7 +113,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   const leader = findNode(view, view.leader)?.status?.raft;
   const members = view.nodes.filter(({ memberRole, state }) => memberRole !== 'none' || state !== 'stopped');
   return members.map((node) => {
-    const { id, state, threadId, status } = node;
+    const { id, state, memberRole, threadId, status } = node;
     const raft = status?.raft;
     const peer = leader?.peers.find((each) => each.id === id);
     // Nodes report at different moments. A follower's indexes are capped at the leader's, because a newer report could otherwise
@@ -118,6 +124,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       id,
       role: findRole(node),
       state,
+      memberRole,
       faults: listFaults(node, view),
       threadId,
       term: raft?.term ?? 0,
@@ -132,9 +139,21 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   });
 }
 
+/** Explains why a node is refused, and what the user can do about it. Returns undefined if no node is refused. */
+export function describeRefusal(nodes: readonly NodeSummary[], quorum: number): string | undefined {
+  const refusedNames = nodes.filter(({ role }) => role === 'refused').map(({ id }) => `n${id}`);
+  if (refusedNames.length === 0) return undefined;
+  const remedy =
+    nodes.filter((node) => isVoter(node) && node.role !== 'refused').length < quorum
+      ? 'The other voters are no majority, so no member can be replaced: quit, and start a new cluster.'
+      : `While there is a leader, run the command "replace ${refusedNames[0]}" to put a new member in its place.`;
+  return `${refusedNames.join(', ')}: refused by the peers, having lost votes and entries with the data directory. ${remedy}`;
+}
+
 function findRole({ state, memberRole, status }: NodeView): NodeSummary['role'] {
   if (state === 'crashed' || state === 'stopped') return 'down';
   if (state === 'starting' || status === undefined) return 'starting';
+  if (status.local.isRefused) return 'refused';
   return isLearner(memberRole) ? 'learner' : status.raft.role;
 }
 
@@ -148,7 +167,7 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
   );
   const { disk, clock } = hardware;
   const storage = status?.storage ?? 'ok';
-  return [
+  const faults = [
     state !== 'running' && state,
     isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
     disk === 'healthy' ? isUp(node) && storage !== 'ok' && `disk ${storage}` : `disk ${disk}`,
@@ -157,4 +176,6 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
     outgoingLinks.some(({ loss }) => loss > 0) && 'lossy link',
     outgoingLinks.some(({ delayMs }) => delayMs > 0) && 'slow link',
   ].filter((fault) => fault !== false);
+  const isOutOfTouch = view.leader !== 0 && isVoter(node) && !isFollowingLeader(view, node);
+  return faults.length === 0 && isOutOfTouch ? ['no contact'] : faults;
 }

@@ -16,9 +16,21 @@ export function findTerm(terms: readonly LogPosition[], index: number): number |
   return terms.findLast((start) => start.index <= index)?.term;
 }
 
+/** Whether a node can store entries and follows the leader, which in turn gets its replies. This includes the leader itself. */
+export function isFollowingLeader(view: ClusterView, { id, state, status }: NodeView): boolean {
+  const leader = findNode(view, view.leader)?.status;
+  if (leader === undefined || state !== 'running' || status?.storage !== 'ok') return false;
+  return status.raft.leader === view.leader && status.raft.term === view.term && !leader.local.silentPeers.includes(id);
+}
+
+/** Whether a node is a voter, which during joint consensus includes the voters of both configurations. */
+export function isVoter({ memberRole }: Pick<NodeView, 'memberRole'>): boolean {
+  return memberRole !== 'none' && !isLearner(memberRole);
+}
+
 /** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */
 export function isInMinority({ nodes, quorum }: ClusterView, { isIsolated, group }: NodeView): boolean {
-  const voters = nodes.filter(({ memberRole }) => memberRole !== 'none' && !isLearner(memberRole));
+  const voters = nodes.filter(isVoter);
   const isPartitioned = nodes.some((other) => other.group !== group);
   return isIsolated || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
 }

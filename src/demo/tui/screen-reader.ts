@@ -9,7 +9,7 @@ import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
-import { summarizeNodes } from './dashboard-state.ts';
+import { describeRefusal, summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;
@@ -114,7 +114,8 @@ function describePage(page: TourPage | undefined): string | undefined {
 function describeStatus({ cluster, summary }: Executor): readonly string[] {
   const view = cluster.view();
   const { leader, time } = view;
-  const nodes = summarizeNodes(view).map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
+  const summaries = summarizeNodes(view);
+  const nodes = summaries.map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
     const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
     const details = [`${role} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
     const client = findNode(view, id)?.client ?? '';
@@ -124,6 +125,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
     ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
     ...nodes,
+    ...[describeRefusal(summaries, view.quorum) ?? []].flat(),
     `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
   ];
 }

@@ -253,6 +253,7 @@ const createNode = (commitIndex: number, lastIndex: number, secondTermStartIndex
   id: 1,
   role: 'follower',
   state: 'running',
+  memberRole: 'voter',
   faults: [],
   threadId: undefined,
   term: 2,

@@ -20,3 +20,34 @@ test('a frozen node does not count as the leader of the cluster', async () => {
   await type('1z', 0);
   expect(await draw(SMALL_TERMINAL)).toContain('NO LEADER');
 });
+
+test('a wiped node is shown as refused, with a remedy that works', async () => {
+  const { type, draw } = await openSession(3);
+  await type(':wipe n2\r');
+  await type('2r');
+  for (const size of [SMALL_TERMINAL, LARGE_TERMINAL])
+    expect(await draw(size)).toMatch(/DEGRADED.*⊘ refused.*"replace\s+n2"/s);
+  await type('\r', 0);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/member[\s│]+add[\s│]+2[\s│]+ADDR"/);
+  await type('\r:replace n2\r', 3000);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY/);
+});
+
+test('no replacement is suggested when the majority has lost its data', async () => {
+  const { type, draw } = await openSession(3);
+  await type(':wipe n2\r:wipe n3\r');
+  await type('rr');
+  expect(await draw(SMALL_TERMINAL)).toMatch(/n2, n3: refused.*no\s+majority/s);
+});
+
+test.each([
+  ['slow n2>n1 5ms', 'HEALTHY'],
+  ['cut n2>n3', 'HEALTHY'],
+  ['cut n2>n1', 'DEGRADED'],
+  ['cut n1>n2', 'DEGRADED'],
+  ['freeze n2', 'DEGRADED'],
+])('the header depends on whether the voters follow the leader: after "%s" it says %s', async (command, health) => {
+  const { type, draw } = await openSession(3);
+  await type(`:${command}\r`);
+  expect(await draw(SMALL_TERMINAL)).toContain(health);
+});

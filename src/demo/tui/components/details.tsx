@@ -22,8 +22,11 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
-  const problemText = makePrintable([reason, ...(status?.problems ?? [])].join(' ').trim());
-  const warnings = problemText === '' ? [] : wrap(problemText, size.width - 4, 2);
+  // Every peer refuses a node for the same reason, which is shown only once.
+  const problems = new Map(status?.problems.map((text) => [text.replace(/^It is refused by n\d+/, ''), text]));
+  const warnings = [reason, ...problems.values()]
+    .flatMap((text) => (text === '' ? [] : wrap(text.split(' ').map(makePrintable).join(' '), size.width - 4, 5)))
+    .slice(0, Math.floor(size.height / 2));
   const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),

@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
-import type { UiState } from '../dashboard-state.ts';
+import { type DashboardState, describeRefusal, type UiState } from '../dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
@@ -20,11 +20,12 @@ const NAVIGATION_KEYS: readonly Hint[] = [
 ];
 
 export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
-  return wrapNotice(dashboard.uiState, width).length + (dashboard.summary.time === undefined ? 2 : 3);
+  return wrapNotice(dashboard, width).length + (dashboard.summary.time === undefined ? 2 : 3);
 }
 
 /** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
-export function Footer({ dashboard: { uiState, selectedNodeId, summary }, width }: FixedWidthProps): ReactNode {
+export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
+  const { uiState, selectedNodeId, summary } = dashboard;
   const { input, notice } = uiState;
   const { time } = summary;
   const gap = width >= 100 ? '    ' : '  ';
@@ -33,7 +34,7 @@ export function Footer({ dashboard: { uiState, selectedNodeId, summary }, width 
   );
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
-      <Lines lines={wrapNotice(uiState, width)} tone={notice?.tone ?? 'plain'} bold />
+      <Lines lines={wrapNotice(dashboard, width)} tone={notice?.tone ?? 'bad'} bold />
       <SpaceBetween>
         {drawHints(HOTKEYS, gap)}
         <Span>
@@ -77,6 +78,8 @@ function drawPrompt({ kind, text }: NonNullable<UiState['input']>, width: number
   );
 }
 
-function wrapNotice({ notice }: UiState, width: number): readonly string[] {
-  return notice === undefined ? [] : wrap(notice.text, width - 2, 3);
+/** Without a notice, its place shows the remedy for a refused node, for as long as the node is refused. */
+function wrapNotice({ uiState, nodes, summary }: DashboardState, width: number): readonly string[] {
+  const text = uiState.notice?.text ?? describeRefusal(nodes, summary.quorum);
+  return text === undefined ? [] : wrap(text, width - 2, 3);
 }

@@ -21,8 +21,7 @@ const VERDICT_LABELS = {
 /** The header. It shows throughput too if there is no room for the chart. */
 export function Header({ dashboard, width, hasChart }: FixedWidthProps & { readonly hasChart: boolean }): ReactNode {
   const { summary, nodes } = dashboard;
-  const { leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
-  const health = leader === 0 ? 'NO LEADER' : nodes.some(({ faults }) => faults.length > 0) ? 'DEGRADED' : 'HEALTHY';
+  const { health, leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
   const isWide = width >= 105;
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>

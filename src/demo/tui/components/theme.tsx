@@ -33,6 +33,7 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
   follower: { symbol: '○', name: 'follower', tone: 'plain' },
   learner: { symbol: '△', name: 'learner', tone: 'plain' },
   starting: { symbol: '◌', name: 'starting', tone: 'warning' },
+  refused: { symbol: '⊘', name: 'refused', tone: 'bad' },
   down: { symbol: '×', name: 'down', tone: 'bad' },
 };
 
