@@ -1,24 +1,26 @@
 /** Derives the members, the leader and the quorum of a cluster from the statuses of its nodes. */
+import { getMemberRole } from '../net/protocol.ts';
+import { listMembers } from '../raft/membership.ts';
 import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
 /** The roles that vote. During a joint configuration, these are the voters of the new configuration. */
 const VOTING_ROLES: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
-/** Builds the view of a cluster. Each node gets the member role that it has in the newest configuration. */
+/** Builds the view of a cluster. Each node gets the member role that it has in the committed configuration. */
 export function buildClusterView(
   nodes: readonly Omit<NodeView, 'memberRole'>[],
   { atMs, links }: Pick<ClusterView, 'atMs' | 'links'>,
 ): ClusterView {
   const leader = findLeader(nodes);
-  const members = findStatusWithNewestConfig(nodes)?.members;
+  const config = findMostCommittedStatus(nodes)?.local.committedConfig;
   // Until the first status arrives, every node counts as a voter.
-  const getMemberRole = (id: number): NodeView['memberRole'] =>
-    members === undefined ? 'voter' : (members.find((member) => member.id === id)?.role ?? 'none');
+  const findMemberRole = (id: number): NodeView['memberRole'] =>
+    config === undefined ? 'voter' : listMembers(config).includes(id) ? getMemberRole(config, id) : 'none';
   const views = nodes.map((node): NodeView => ({
     ...node,
     status: dropLostState(node),
-    memberRole: getMemberRole(node.id),
+    memberRole: findMemberRole(node.id),
   }));
   return {
     atMs,
@@ -30,7 +32,7 @@ export function buildClusterView(
       Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0)),
     isJoint: views.some(({ memberRole }) => memberRole === 'joining' || memberRole === 'leaving'),
     quorum: majority(views.filter(({ memberRole }) => VOTING_ROLES.has(memberRole)).length),
-    runningCount: nodes.filter(({ state }) => state === 'running').length,
+    runningCount: views.filter(({ state, memberRole }) => state === 'running' && memberRole !== 'none').length,
   };
 }
 
@@ -52,14 +54,9 @@ function dropLostState({ state, status }: Pick<NodeView, 'state' | 'status'>): N
   return { ...status, raft, leader: undefined, problems: [], local: { ...status.local, isRefused: false } };
 }
 
-/** Returns the node status that has the newest configuration. If several statuses have it, the leader's status is preferred. */
-export function findStatusWithNewestConfig(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
-  let newestStatus: NodeView['status'];
-  for (const { status } of nodes) {
-    if (status === undefined || status.members.length === 0) continue;
-    const isNewer = newestStatus === undefined || status.raft.configIndex > newestStatus.raft.configIndex;
-    if (isNewer || (status.raft.configIndex === newestStatus?.raft.configIndex && status.raft.role === 'leader'))
-      newestStatus = status;
-  }
-  return newestStatus;
+/** Returns the status with the highest commit index. What is committed stays committed, so the node need not be up. */
+export function findMostCommittedStatus(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
+  return nodes
+    .flatMap(({ status }) => (status === undefined || status.local.committedConfig.voters.length === 0 ? [] : [status]))
+    .toSorted((a, b) => b.raft.commit - a.raft.commit)[0];
 }

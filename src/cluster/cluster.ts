@@ -37,7 +37,7 @@ import { Listeners } from './listeners.ts';
 import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
-import { findLeader, findStatusWithNewestConfig, buildClusterView } from './cluster-view.ts';
+import { findLeader, findMostCommittedStatus, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
 import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
@@ -117,7 +117,7 @@ export class Cluster implements ClusterHandle {
       startNode: () => this.#startNode(),
       discardNode: (id, keepData) => this.#discardNode(id, keepData),
       createClient: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
-      getViewConfigIndex: () => findStatusWithNewestConfig(this.#nodes)?.raft.configIndex ?? 0,
+      getViewCommitIndex: () => findMostCommittedStatus(this.#nodes)?.raft.commit ?? 0,
       getBaseDelayMs: () => this.baseDelayMs,
       clock: SYSTEM_CLOCK,
       logAction: (node, detail, text) => this.#logAction(node, detail, text),

@@ -27,8 +27,8 @@ export interface MembershipHost {
   discardNode(id: number, keepData: boolean): Promise<void>;
   /** Creates a client of the cluster, which the caller must close. */
   createClient(timeoutMs: number): StoreClient;
-  /** Returns the log index of the newest configuration that the cluster's view shows. */
-  getViewConfigIndex(): number;
+  /** Returns the commit index whose configuration the cluster's view shows. */
+  getViewCommitIndex(): number;
   /** Returns the delay of a healthy link, which is 0 by default. */
   getBaseDelayMs?(): number;
   readonly clock: Clock;
@@ -146,7 +146,7 @@ export class MembershipManager {
         const { configIndex } = (await change.fetchStatus()).raft;
         for (
           let waitedMs = 0;
-          this.#host.getViewConfigIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
+          this.#host.getViewCommitIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
           waitedMs += POLL_INTERVAL_MS
         )
           await sleepFor(this.#host.clock, POLL_INTERVAL_MS);

@@ -3,9 +3,9 @@ import { decodeUtf8Lossy, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import type { LogEntrySummary, MemberRole, MemberStatus, NodeStatus } from '../net/protocol.ts';
-import type { Entry, NodeId } from '../raft/entry.ts';
-import { type Config, decodeConfig, describeConfig, isJoint, isVoter, listMembers } from '../raft/membership.ts';
+import { type LogEntrySummary, type MemberStatus, type NodeStatus, getMemberRole } from '../net/protocol.ts';
+import type { Entry } from '../raft/entry.ts';
+import { decodeConfig, describeConfig, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
@@ -66,6 +66,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
   const local = {
     failure: node.quota.failureReason,
     isRefused: node.handshakes.isRejected,
+    committedConfig: node.raft.log.configAt(status.raft.commit),
     silentPeers: node.raft.silentPeers,
     timerTotalMs,
     log: summarizeLogTail(node),
@@ -130,14 +131,6 @@ function describeMembers({ raft, peers }: StatusContext): readonly MemberStatus[
     address: config.addresses.get(id) ?? '',
     client: peers.getClientAddress(id),
   }));
-}
-
-export function getMemberRole(config: Config, id: NodeId): MemberRole {
-  const isInNewConfig = config.voters.includes(id);
-  const isInOldConfig = config.outgoing.includes(id);
-  if (!isInNewConfig && !isInOldConfig) return config.promoting.includes(id) ? 'promoting' : 'learner';
-  if (!isJoint(config) || isInNewConfig === isInOldConfig) return 'voter';
-  return isInNewConfig ? 'joining' : 'leaving';
 }
 
 /** Summarizes an entry in a few words, such as `x=5`, `del x` or `no-op`. */

@@ -501,6 +501,7 @@ export class FakeCluster implements ClusterHandle {
       local: {
         failure: undefined,
         isRefused: false,
+        committedConfig: STATUS.raft.config,
         silentPeers: [],
         timerTotalMs: totalMs,
         terms: [],

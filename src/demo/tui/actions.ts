@@ -1,5 +1,6 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
 import type { NodeSummary, DashboardState } from './dashboard-state.ts';
+import { isVoter } from './queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
 export type ActionContext = DashboardState & { readonly node: NodeSummary };
@@ -82,10 +83,10 @@ function createLinkFault(fault: string, amount: string): KeyAction['toCommands']
 function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
   const others = nodes.filter(({ id }) => id !== node.id);
   if (others.length === 0) return [];
-  const voterCount = nodes.filter(({ role }) => role !== 'learner').length;
+  const voterCount = nodes.filter(isVoter).length;
   // The leader stays with the majority, unless it is the selected node.
   const minorityPeers = others
-    .filter(({ role }) => role !== 'leader')
+    .filter((other) => isVoter(other) && other.role !== 'leader')
     .slice(0, Math.max(0, Math.ceil(voterCount / 2) - 2));
   const majority = others.filter((other) => !minorityPeers.includes(other));
   const minority = nodes.filter((each) => !majority.includes(each));

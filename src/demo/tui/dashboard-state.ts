@@ -1,5 +1,5 @@
 /** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
-import { isUp } from '../../cluster/cluster-view.ts';
+import { findMostCommittedStatus, isUp } from '../../cluster/cluster-view.ts';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
@@ -62,7 +62,8 @@ export interface ClusterSummary
 /** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
 export interface NodeSummary {
   readonly id: number;
-  readonly role: Role | 'learner' | 'starting' | 'refused' | 'down';
+  /** A node outside the committed configuration is `joining` or `gone`, whatever it believes. */
+  readonly role: Role | 'learner' | 'starting' | 'refused' | 'joining' | 'gone' | 'down';
   readonly state: NodeView['state'];
   readonly memberRole: NodeView['memberRole'];
   /** The faults of the node, in a word or two each, with the most severe first. */
@@ -108,7 +109,7 @@ export function summarizeCluster(view: ClusterViewWithTime, executor: Executor):
   };
 }
 
-/** Summarizes the members of a cluster. Nodes that were removed are left out. */
+/** Summarizes the nodes of a cluster. Nodes that were removed and stopped are left out. */
 export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
   const leader = findNode(view, view.leader)?.status?.raft;
   const members = view.nodes.filter(({ memberRole, state }) => memberRole !== 'none' || state !== 'stopped');
@@ -122,7 +123,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
     const commitIndex = Math.min(raft?.commit ?? 0, sameTermLeader?.commit ?? Infinity);
     return {
       id,
-      role: findRole(node),
+      role: findRole(node, view),
       state,
       memberRole,
       faults: listFaults(node, view),
@@ -150,9 +151,17 @@ export function describeRefusal(nodes: readonly NodeSummary[], quorum: number): 
   return `${refusedNames.join(', ')}: refused by the peers, having lost votes and entries with the data directory. ${remedy}`;
 }
 
-function findRole({ state, memberRole, status }: NodeView): NodeSummary['role'] {
+function findRole({ id, state, memberRole, status }: NodeView, { nodes }: ClusterView): NodeSummary['role'] {
   if (state === 'crashed' || state === 'stopped') return 'down';
   if (state === 'starting' || status === undefined) return 'starting';
+  if (memberRole === 'none') {
+    // A new node has no configuration until a leader appends one that contains it, which is then not committed yet.
+    const commit = findMostCommittedStatus(nodes)?.raft.commit ?? 0;
+    const pendingMembers = nodes.flatMap((node) =>
+      node.status && node.status.raft.configIndex > commit ? node.status.members : [],
+    );
+    return status.members.length === 0 || pendingMembers.some((member) => member.id === id) ? 'joining' : 'gone';
+  }
   if (status.local.isRefused) return 'refused';
   return isLearner(memberRole) ? 'learner' : status.raft.role;
 }
@@ -169,6 +178,7 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
   const storage = status?.storage ?? 'ok';
   const faults = [
     state !== 'running' && state,
+    node.memberRole === 'none' && 'no member',
     isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
     disk === 'healthy' ? isUp(node) && storage !== 'ok' && `disk ${storage}` : `disk ${disk}`,
     clock !== 'normal' && `clock ${clock}`,

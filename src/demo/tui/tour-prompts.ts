@@ -17,7 +17,7 @@ export interface Prompt {
   readonly hotkeys?: string;
 }
 
-/** The voters of the newest configuration, running or not. */
+/** The voters of the committed configuration, running or not. */
 export function listVoters(view: ClusterViewWithTime): readonly NodeView[] {
   return view.nodes.filter(({ memberRole }) => memberRole === 'voter' || memberRole === 'joining');
 }

@@ -35,7 +35,7 @@ import { Listeners } from '../../cluster/listeners.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
-import { findStatusWithNewestConfig, buildClusterView } from '../../cluster/cluster-view.ts';
+import { findMostCommittedStatus, buildClusterView } from '../../cluster/cluster-view.ts';
 import type { RecordedRun } from './run-text.ts';
 import { describeEnvelope } from './trace-messages.ts';
 import { TimeTravel } from './time-travel.ts';
@@ -422,7 +422,7 @@ export class VirtualCluster implements InteractiveCluster {
       data: this.#data,
       readStatus: (id) => this.#readStatus(id),
       getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
-      getViewConfigIndex: () => findStatusWithNewestConfig(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
+      getViewCommitIndex: () => findMostCommittedStatus(this.#buildPresentView().nodes)?.raft.commit ?? 0,
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPortNotice: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });

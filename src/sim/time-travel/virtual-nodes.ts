@@ -19,7 +19,7 @@ interface VirtualNodesOptions extends NodeContext {
   readonly clients: VirtualClients;
   readonly data: ClusterData;
   /** The index of the newest configuration that the view shows. */
-  readonly getViewConfigIndex: () => number;
+  readonly getViewCommitIndex: () => number;
   /** Logs a notice about the client port of a node. */
   readonly logPortNotice: (node: number, text: string) => void;
 }
@@ -85,7 +85,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): MembershipManager {
-    const { clock, clients, getViewConfigIndex, logAction } = this.#options;
+    const { clock, clients, getViewCommitIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const callInSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
@@ -95,7 +95,7 @@ export class VirtualNodes {
       startNode: () => callInSameRun(() => this.#startNode()),
       discardNode: (id, keepData) => callInSameRun(() => this.#discardNode(id, keepData)),
       createClient: (timeoutMs) => callInSameRun(() => clients.open({ timeoutMs }, true)),
-      getViewConfigIndex,
+      getViewCommitIndex,
       clock,
       logAction,
     });

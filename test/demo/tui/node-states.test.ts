@@ -51,3 +51,25 @@ test.each([
   await type(`:${command}\r`);
   expect(await draw(SMALL_TERMINAL)).toContain(health);
 });
+
+test('a node that cannot be added is shown as joining, and is not counted', async () => {
+  const { type, draw } = await openSession(3);
+  await type('1c2c');
+  await type('ma');
+  expect(await draw(SMALL_TERMINAL)).toMatch(/NO LEADER.*up 1\/3.*n4 \+ joining/s);
+});
+
+test('a change of members shows only once it is committed', async () => {
+  const { cluster, type, draw } = await openSession(3);
+  await type('1x:add learner\r', 150);
+  expect(cluster.view().nodes[0]?.status?.members).toHaveLength(4);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/up 3\/3.*n4 \+ joining/s);
+});
+
+test('a node that a client has removed is shown as gone, and the cluster as healthy', async () => {
+  const { cluster, type, draw } = await openSession(3);
+  const removal = cluster.client().changeMembers([{ kind: 'remove', node: 3 }]);
+  await type('');
+  await removal;
+  expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY.*up 2\/2.*n3 - gone/s);
+});

@@ -31,7 +31,10 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
           <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
           <Metric name="leader" value={formatNode(leader)} />
           <Metric name="term" value={term} />
-          <Metric name="up" value={`${runningCount}/${nodes.length}`} />
+          <Metric
+            name="up"
+            value={`${runningCount}/${nodes.filter(({ memberRole }) => memberRole !== 'none').length}`}
+          />
           {(isWide || time === undefined) && <Metric name="quorum" value={quorum} />}
         </Span>
         {time === undefined ? <Muted>{describeRealCluster(summary, isWide)}</Muted> : <VirtualTime time={time} />}

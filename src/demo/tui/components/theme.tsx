@@ -34,6 +34,8 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
   learner: { symbol: '△', name: 'learner', tone: 'plain' },
   starting: { symbol: '◌', name: 'starting', tone: 'warning' },
   refused: { symbol: '⊘', name: 'refused', tone: 'bad' },
+  joining: { symbol: '+', name: 'joining', tone: 'warning' },
+  gone: { symbol: '-', name: 'gone', tone: 'muted' },
   down: { symbol: '×', name: 'down', tone: 'bad' },
 };
 
