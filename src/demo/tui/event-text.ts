@@ -136,7 +136,8 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
 
 function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
   const votersText = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
-  const countText = needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
+  const votesText = `${votes.length} ${votes.length === 1 ? 'vote' : 'votes'}`;
+  const countText = needed.length === 1 ? `, ${votesText}, ${needed[0]} needed` : ' in the joint configuration';
   return createBadText(`${votersText}no quorum${countText}`);
 }
 

@@ -42,7 +42,7 @@ test('describes a partition, an election and the repair of a log', async () => {
     /^0 action: $/m,
     /^1 warning: steps down: lost its quorum$/m,
     /^[23] plain: election timeout after \d+ ms$/m,
-    /^0 bad: n1: no quorum, 1 of 2 votes$/m,
+    /^0 bad: n1: no quorum, 1 vote, 2 needed$/m,
     /^1 warning: overwrites its log from index \d+$/m,
     /^2 action: \n2 action: restarts\n2 plain: recovered term 2, log up to \d+$/m,
   ])
