@@ -47,6 +47,7 @@ const COMMAND_HELP: readonly HelpRow[] = [
   ['promote n6', 'let it vote'],
   ['wipe n1', 'erase its disk'],
   ['replace n1', 'swap in new node'],
+  ['reset', 'clear keys, faults'],
 ];
 
 /** The help page lists the hotkeys and examples of commands. */
