@@ -12,6 +12,7 @@ import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch 
 import { StreamMultiplexer } from './multiplexer.ts';
 
 const CLOSED_ERROR = createErrorReply('closed', 'The client was closed');
+const NO_LEADER_ERROR = new Error('no leader is known');
 
 interface NodePort {
   readonly port: FramePort;
@@ -50,7 +51,15 @@ export class PortTransport implements ClientTransport {
       for (const { id } of attempts) this.#listener?.onAttemptEnded(id, { kind: 'unsent', cause });
       return;
     }
-    nodePort.multiplexer.send(attempts);
+    if (this.#pinnedNode !== 0 || this.#nodePorts.has(this.#leader)) return nodePort.multiplexer.send(attempts);
+    // A write that waits at a follower reaches the next leader twice, because the follower forwards it and `setLeader` resends
+    // it. So writes wait in the client. One request still goes out, which wakes a quiesced node, or learns why the node cannot serve.
+    for (const attempt of attempts) {
+      const { id, request } = attempt;
+      if (nodePort.multiplexer.inFlightCount > 0 && request.kind === 'write' && isRetryable(request))
+        this.#listener?.onAttemptEnded(id, { kind: 'unsent', cause: NO_LEADER_ERROR });
+      else nodePort.multiplexer.send([attempt]);
+    }
   }
 
   abandon(id: number): boolean {
