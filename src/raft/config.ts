@@ -110,6 +110,15 @@ export const RAFT_CONFIG: RaftConfig = {
   noop: true,
 };
 
+/**
+ * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The election
+ * timeout is the only hint at how slow the network is. A timeout below the default does not shorten the wait, because the
+ * response also depends on disks.
+ */
+export function computeResendMs({ electionMs = 0 }: Partial<RaftConfig> = {}): number {
+  return 2 * Math.max(electionMs, RAFT_CONFIG.electionMs);
+}
+
 /** Fills in the defaults for the settings that are not overridden. */
 export function resolveRaftConfig(overrides: Partial<RaftConfig>): RaftConfig {
   const electionMs = overrides.electionMs ?? RAFT_CONFIG.electionMs;

@@ -60,6 +60,7 @@ export class RequestFixture {
         return node.machine;
       },
       timeoutMs,
+      resendMs: 500,
       firstId: FIRST_ID,
       secureRandom: new Random(1),
       readMode: 'lease',

@@ -26,9 +26,6 @@ const IN_FLIGHT_BYTES_MAX = 2 ** 20;
  * then grows by the number of bytes that are acknowledged.
  */
 const IN_FLIGHT_BYTES_MIN = 2 ** 17;
-/** If no response arrives within this timeout, the sender requests the follower's offset. The timeout doubles each time. */
-const PROBE_MS_MIN = 500;
-const PROBE_MS_MAX = 1000;
 /** The transfer is aborted if the follower sends nothing at all for this long. */
 const IDLE_TIMEOUT_MS = 10_000;
 /** The transfer is aborted if the follower responds, but makes no progress for this long. */
@@ -95,7 +92,13 @@ export interface EndedTransfer {
 export class SnapshotSender {
   readonly #transfers: Map<NodeId, OutgoingTransfer> = new Map();
   readonly #openSnapshots: Map<LogIndex, SharedSnapshot> = new Map();
+  readonly #resendMs: number;
   #nextTransferId = 1;
+
+  /** @param resendMs after this time without a response, the sender requests the follower's offset. Later probes wait twice as long */
+  constructor(resendMs: number) {
+    this.#resendMs = resendMs;
+  }
 
   /**
    * Begins a transfer. If a transfer to this peer is already in progress, and the log still has the entries after its snapshot,
@@ -134,7 +137,7 @@ export class SnapshotSender {
       nextOffset: 0,
       lossFreeSinceOffset: 0,
       probeAtMs: nowMs,
-      probeTimeoutMs: PROBE_MS_MIN,
+      probeTimeoutMs: this.#resendMs,
       lastMessageMs: nowMs,
       lastProgressMs: nowMs,
       damagedCount: 0,
@@ -172,8 +175,8 @@ export class SnapshotSender {
     outgoing.nextOffset = isProbing ? offset : Math.max(nextOffset, offset);
     if (isProbing) outgoing.lossFreeSinceOffset = offset;
     outgoing.isProbing = false;
-    outgoing.probeTimeoutMs = PROBE_MS_MIN;
-    outgoing.probeAtMs = nowMs + PROBE_MS_MIN;
+    outgoing.probeTimeoutMs = this.#resendMs;
+    outgoing.probeAtMs = nowMs + this.#resendMs;
   }
 
   /** Handles the message with which the receiver ends a transfer. */
@@ -218,7 +221,7 @@ export class SnapshotSender {
       } else if (outgoing.snapshot.isVerified && outgoing.rejection === undefined) {
         // After a timeout, the parts in flight count as lost.
         if (nowMs >= outgoing.probeAtMs && outgoing.nextOffset > outgoing.ackedBytes) this.#restart(outgoing, nowMs);
-        for (const part of generateParts(outgoing, nowMs)) parts.push({ to: peer, part });
+        for (const part of generateParts(outgoing, nowMs, this.#resendMs)) parts.push({ to: peer, part });
       }
     }
     return { parts, endedTransfers };
@@ -306,11 +309,11 @@ function findTransferResult(
   return undefined;
 }
 
-function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIterator<SnapshotPart> {
+function* generateParts(outgoing: OutgoingTransfer, nowMs: number, resendMs: number): IterableIterator<SnapshotPart> {
   const { reader } = outgoing.snapshot;
   if (nowMs >= outgoing.probeAtMs) {
     outgoing.probeAtMs = nowMs + outgoing.probeTimeoutMs;
-    outgoing.probeTimeoutMs = Math.min(outgoing.probeTimeoutMs * 2, PROBE_MS_MAX);
+    outgoing.probeTimeoutMs = 2 * resendMs;
     yield createPart(outgoing, outgoing.ackedBytes, new Uint8Array(0));
   }
   const bytesSinceLoss = outgoing.ackedBytes - outgoing.lossFreeSinceOffset;

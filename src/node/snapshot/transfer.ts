@@ -7,6 +7,7 @@ import { defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionError } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
+import { computeResendMs } from '../../raft/config.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { SnapshotToInstall } from '../../raft/messages.ts';
@@ -26,7 +27,7 @@ export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snap
 
 export interface TransferContext extends EventSink {
   readonly env: Pick<NodeEnv, 'transport' | 'wake'>;
-  readonly options: Pick<NodeOptions, 'rules'>;
+  readonly options: Pick<NodeOptions, 'rules' | 'raft'>;
   readonly outbox: Pick<Outbox, 'add'>;
   readonly checkpoints: Checkpoints;
   readonly logStore: Pick<LogStore, 'walBytes'>;
@@ -44,12 +45,13 @@ export interface TransferContext extends EventSink {
 
 export class SnapshotTransfer {
   readonly #node: TransferContext;
-  readonly sender: SnapshotSender = new SnapshotSender();
+  readonly sender: SnapshotSender;
   readonly receiver: Readonly<SnapshotReceiver>;
   readonly #retention: LogRetention = new LogRetention();
 
   constructor(node: TransferContext) {
     this.#node = node;
+    this.sender = new SnapshotSender(computeResendMs(node.options.raft));
     this.receiver = new SnapshotReceiver(node.checkpoints);
   }
 

@@ -39,7 +39,7 @@ function createDisk(): CrashFileSystem {
 export class TransferFixture {
   readonly receiverFs: CrashFileSystem = createDisk();
   readonly senderFs: CrashFileSystem = createDisk();
-  sender: SnapshotSender = new SnapshotSender();
+  sender: SnapshotSender = new SnapshotSender(500);
   receiver: SnapshotReceiver;
   nowMs = 0;
   term = 3;
@@ -123,7 +123,7 @@ export class TransferFixture {
   /** Restarts the leader in a later term, and starts the transfer again. */
   restartSender(): void {
     this.sender.clear();
-    this.sender = new SnapshotSender();
+    this.sender = new SnapshotSender(500);
     this.term += 1;
     this.start();
   }
