@@ -3,7 +3,14 @@ import { decodeUtf8Lossy, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import { type LogEntrySummary, type MemberStatus, type NodeStatus, getMemberRole } from '../net/protocol.ts';
+import {
+  type ElectionTimer,
+  type LogEntrySummary,
+  type MemberStatus,
+  type NodeStatus,
+  getMemberRole,
+} from '../net/protocol.ts';
+import { resolveRaftConfig } from '../raft/config.ts';
 import type { Entry } from '../raft/entry.ts';
 import { decodeConfig, describeConfig, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -21,10 +28,10 @@ const VALUE_CHARACTERS_MAX = 24;
 
 export interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
-  readonly options: Pick<NodeOptions, 'cluster'>;
+  readonly options: Pick<NodeOptions, 'cluster' | 'raft'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
-  readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
+  readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected'>;
@@ -57,9 +64,9 @@ export function buildStatus(node: StatusContext): NodeStatus {
 
 /**
  * Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current election or heartbeat
- * timer.
+ * timer, which fires at `deadlineMs`.
  */
-export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
+export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   // The keys are read first, because an unreadable key stops the node, and the status must report that.
   const recentKeys = readRecentKeys(node);
   const status = buildStatus(node);
@@ -69,11 +76,21 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
     committedConfig: node.raft.log.configAt(status.raft.commit),
     silentPeers: node.raft.silentPeers,
     timerTotalMs,
+    electionTimer: readElectionTimer(node, deadlineMs),
     log: summarizeLogTail(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
     recentKeys,
   };
   return { ...status, local };
+}
+
+function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTimer | undefined {
+  const { raft, quota, env, options } = node;
+  const { id, role } = raft.status;
+  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && quota.state !== 'failed';
+  if (role === 'leader' || !canCampaign || deadlineMs === Infinity) return undefined;
+  const { electionMs } = resolveRaftConfig(options.raft ?? {});
+  return { remainingMs: Math.max(0, deadlineMs - env.nowMs()), longestMs: 2 * electionMs };
 }
 
 /**
@@ -88,7 +105,9 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
     const cachedSummary = cachedEntries.find((cachedEntry) => cachedEntry.index === index && cachedEntry.term === term);
-    return cachedSummary ?? { index, term, summary: summarizeEntry(entry) };
+    const summary = cachedSummary ?? { index, term, summary: summarizeEntry(entry) };
+    const skipReason = node.machine.skippedEntries.get(index);
+    return skipReason === undefined ? summary : { ...summary, skipReason };
   });
   logSummaryCache.set(node, summaries);
   return summaries;

@@ -1,8 +1,10 @@
 /** Tests the status of a node, and the verbosity levels of its events. */
 import { createPut } from '../../src/kv/operation.ts';
+import { addSession } from '../../src/kv/command-codec.ts';
+import { defined } from '../../src/lib/assert.ts';
 import { describe, expect, test } from 'vitest';
 import type { NodeStatus } from '../../src/net/protocol.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { type TestHost, NodeNetwork } from '../support/node-network.ts';
 
 /** Waits for an election, lets the cluster settle for a second, and returns the leader. */
@@ -46,6 +48,56 @@ describe('the status of a node', () => {
     expect(network.runUntil(() => request.outcome !== undefined, 5000)).toBe(true);
     expect(network.hosts.map((host) => host.runningNode.status().raft.transferTo)).toEqual([0, 0, 0]);
     expect(request.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
+  });
+
+  test('reports the time that is left on the election timer, so that the first candidate can be predicted', () => {
+    const network = new NodeNetwork({ nodes: 5, seed: 1 });
+    const leader = waitForLeader(network);
+    expect(readStatus(leader).local.electionTimer).toBeUndefined();
+    network.crash(leader.id);
+    network.run(network.nowMs + 100);
+    const followers = network.hosts.filter((host) => host !== leader);
+    // A simulated node reads its clock only in a turn, which a request causes.
+    for (const { id } of followers) network.submit(id, { kind: 'status' });
+    network.run(network.nowMs + 1);
+    const timers = followers.map((host) => defined(readStatus(host).local.electionTimer, 'timer'));
+    expect(timers.map(({ longestMs }) => longestMs)).toEqual([500, 500, 500, 500]);
+    const shortestMs = Math.min(...timers.map(({ remainingMs }) => remainingMs));
+    const listCampaigning = (): boolean[] => followers.map((host) => readStatus(host).raft.role !== 'follower');
+    network.run(network.nowMs + shortestMs - 3);
+    expect(listCampaigning()).not.toContain(true);
+    network.run(network.nowMs + 5);
+    expect(listCampaigning()[timers.findIndex(({ remainingMs }) => remainingMs === shortestMs)]).toBe(true);
+  });
+
+  test('marks the entries that the state machine has skipped', () => {
+    const network = new NodeNetwork({ nodes: 3, seed: 1 });
+    const leader = waitForLeader(network);
+    const reply = network.submitAndWait(leader.id, OPEN_SESSION);
+    const id = reply.kind === 'session' ? reply.id : 0;
+    for (const seq of [1, 1, 2, 1]) {
+      const command = addSession(createWriteRequest(createPut('k', 'v')).command, { id, seq, ackedBelow: seq });
+      network.submitAndWait(leader.id, { kind: 'write', command });
+    }
+    network.run(network.nowMs + 200);
+    for (const host of network.hosts) {
+      const skipReasons = readStatus(host).local.log.map(({ skipReason }) => skipReason);
+      expect(skipReasons.slice(-4)).toEqual([undefined, 'repeat', undefined, 'stale']);
+    }
+  });
+
+  test('shows a forwarded write only once in the log if the links are as slow as the election timeout allows', () => {
+    const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { electionMs: 3000, heartbeatMs: 500 } });
+    const leader = waitForLeader(network);
+    const follower = (leader.id % 3) + 1;
+    const options = { forward: true, retryInNodeSession: true, timeoutMs: 10_000 };
+    // The first write opens the follower's session.
+    network.submit(follower, createWriteRequest(createPut('first', '')), options);
+    network.run(network.nowMs + 1000);
+    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, { latencyMsMin: 600 });
+    network.submit(follower, createWriteRequest(createPut('k', 'v')), options);
+    network.run(network.nowMs + 10_000);
+    expect(readStatus(leader).local.log.filter(({ summary }) => summary === 'k=v')).toHaveLength(1);
   });
 
   test('decodes each log entry only once, because large values would otherwise stall the node at every status poll', () => {

@@ -1,7 +1,7 @@
 /** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
 import { findMostCommittedStatus, isUp } from '../../cluster/cluster-view.ts';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
-import { isLearner } from '../../net/protocol.ts';
+import { type ElectionTimer, isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { ClusterViewWithTime, TimeView } from '../../sim/time-travel/view.ts';
@@ -81,6 +81,8 @@ export interface NodeSummary {
   readonly terms: readonly LogPosition[];
   /** The leader's replication progress for this node. It is undefined for the leader itself, and while there is no leader. */
   readonly progress: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
+  /** The running election timer. It is present only under `--slow`, since at full speed it restarts several times in each frame. */
+  readonly electionTimer?: ElectionTimer | undefined;
 }
 
 export interface EventLine extends EventText {
@@ -110,7 +112,7 @@ export function summarizeCluster(view: ClusterViewWithTime, executor: Executor):
 }
 
 /** Summarizes the nodes of a cluster. Nodes that were removed and stopped are left out. */
-export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
+export function summarizeNodes(view: ClusterView, hasTimers = false): readonly NodeSummary[] {
   const leader = findNode(view, view.leader)?.status?.raft;
   const members = view.nodes.filter(({ memberRole, state }) => memberRole !== 'none' || state !== 'stopped');
   return members.map((node) => {
@@ -136,6 +138,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       lastIndex: Math.min(raft?.last.index ?? 0, sameTermLeader?.last.index ?? Infinity),
       terms: status?.local.terms ?? [],
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
+      electionTimer: hasTimers && state === 'running' ? status?.local.electionTimer : undefined,
     };
   });
 }

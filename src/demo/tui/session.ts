@@ -156,7 +156,7 @@ export class DashboardSession {
   #buildState(): DashboardState {
     const view = this.#cluster.view();
     const uiState = this.#controls;
-    const nodes = summarizeNodes(view);
+    const nodes = summarizeNodes(view, (this.#cluster.baseDelayMs ?? 0) > 0);
     const selectedNodeId =
       [uiState.chosenNodeId, view.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
       at(nodes, 0).id;

@@ -86,6 +86,12 @@ export function alignCenter(value: string | number, width: number): string {
   return alignLeft(alignRight(value, Math.floor((width + measureWidth(String(value))) / 2)), width);
 }
 
+/** Draws a bar of `width` cells, of which `fraction` is filled, rounded up to an eighth of a cell. */
+export function drawBar(fraction: number, width = 6): string {
+  const eighths = Math.ceil(Math.min(1, fraction) * width * 8);
+  return ('█'.repeat(Math.floor(eighths / 8)) + '▏▎▍▌▋▊▉'.charAt((eighths % 8) - 1)).padEnd(width, '░');
+}
+
 /** Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. */
 export function wrap(text: string, width: number, linesMax: number): readonly string[] {
   const lines: string[] = [];

@@ -81,6 +81,31 @@ describe('a frame', () => {
     expect(await draw({ width: 80, height: 23 })).toContain('needs 80×24');
   });
 
+  test('shows the election timers of running followers on one scale in slow motion, and only then', async () => {
+    const { cluster, session, type, draw } = await openSession(5);
+    await type('4z5c', 100);
+    const nodes = summarizeNodes(cluster.view(), true);
+    expect(nodes.filter(({ electionTimer }) => electionTimer !== undefined).map(({ id }) => id)).toEqual([2, 3]);
+    const timedNodes = nodes.map((node) => ({
+      ...node,
+      electionTimer: node.electionTimer && { remainingMs: node.id === 2 ? 6000 : 2000, longestMs: 6000 },
+    }));
+    for (const size of SIZES) {
+      expect(await draw(size)).not.toContain('timer');
+      const state = session.getState();
+      const frame = drawScreen({ ...state, nodes: timedNodes, summary: { ...state.summary, baseDelayMs: 500 } }, size);
+      expectWellFormed(frame, size);
+      const bars = frame.match(/█[█▏▎▍▌▋▊▉░]+ \d\.\ds/g);
+      expect(bars).toEqual(size === LARGE_TERMINAL ? ['███████ 6.0s', '██▍░░░░ 2.0s'] : ['█████ 6.0s', '█▊░░░ 2.0s']);
+    }
+  });
+
+  test('lists reset in the help at every size', async () => {
+    const { type, draw } = await openSession(3);
+    await type('?', 0);
+    for (const size of SIZES) expect(await draw(size)).toMatch(/ reset +clear keys, faults/);
+  });
+
   test('mentions threads only for a real cluster', async () => {
     const { session, draw } = await openSession(3);
     for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) {

@@ -5,11 +5,10 @@ import { isUp } from '../../../cluster/cluster-view.ts';
 import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
 import type { Size } from '../layout.ts';
-import { alignLeft, clip, formatNode, makePrintable, wrap } from '../text.ts';
+import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap } from '../text.ts';
 import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_WIDTH = 13;
-const BAR_WIDTH = 6;
 
 type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
@@ -118,13 +117,9 @@ function listEngineStats(engine: EngineStats): readonly Row[] {
 }
 
 function listEntries({ local }: Status): readonly Row[] {
-  const entries = local.log.map(({ index, term, summary }): Row => [
-    `${index}`,
-    `term ${term}  ${makePrintable(summary)}`,
+  const entries = local.log.map(({ index, term, summary, skipReason }): Row => [
+    skipReason === undefined ? `${index}` : `${index} skipped`,
+    `term ${term}  ${skipReason === undefined ? '' : `${skipReason}: `}${makePrintable(summary)}`,
   ]);
   return ['Newest entries', ...entries.toReversed()];
-}
-
-function drawBar(fraction: number): string {
-  return '█'.repeat(Math.min(BAR_WIDTH, Math.ceil(fraction * BAR_WIDTH))).padEnd(BAR_WIDTH, '░');
 }

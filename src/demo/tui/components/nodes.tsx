@@ -5,12 +5,13 @@ import { isUp } from '../../../cluster/cluster-view.ts';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../dashboard-state.ts';
-import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
+import { alignLeft, alignRight, clip, drawBar, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
 const CARD_WIDTH_MAX = 40;
 const PROGRESS_HEADING = ' matchIndex nextIndex';
+const TIMER_HEADING = 'timer      ';
 
 /** A row of cards, one for each node. */
 export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
@@ -48,8 +49,21 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
       {dashboard.summary.time === undefined
         ? drawField('thread', node.threadId ?? '–')
         : drawField('last index', node.lastIndex)}
+      {node.electionTimer && (
+        // The timer is drawn in the bottom border, so that it takes no row.
+        <Box position="absolute" marginTop={CARD_ROWS - 2}>
+          <Span> timer {formatTimer(node, width - 11)} </Span>
+        </Box>
+      )}
     </Panel>
   );
+}
+
+/** Formats the time until a node starts an election. All bars have the same scale, so the shortest one runs out first. */
+function formatTimer({ electionTimer }: NodeSummary, width: number): string {
+  if (electionTimer === undefined) return ' '.repeat(width);
+  const { remainingMs, longestMs } = electionTimer;
+  return drawBar(remainingMs / longestMs, width - 5) + alignRight(`${(remainingMs / 1000).toFixed(1)}s`, 5);
 }
 
 function drawField(name: string, value: string | number): ReactNode {
@@ -68,7 +82,8 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const hasThreads = dashboard.summary.time === undefined;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
+  const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
+  const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} ${hasTimers ? TIMER_HEADING : ''}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = layout.hasCards || width >= 115;
   const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
@@ -92,6 +107,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
               {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
             {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
+            {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
