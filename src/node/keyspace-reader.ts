@@ -1,5 +1,6 @@
-/** Reads the state machine of one replica for display. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
-import type { StoreReader } from '../kv/store.ts';
+/** Reads the state machine of one replica. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
+import type { StateMachine } from '../kv/state-machine.ts';
+import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
 import { shortenForDisplay } from './status.ts';
 
 /** The size of a page of keys is limited, because the node does nothing else while it reads the page. */
@@ -8,15 +9,20 @@ const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Keys and filters are Latin-1 strings, with one character per byte. */
 export interface KeyspaceQuery {
-  readonly revision: number;
+  /** The default is the replica's newest revision. */
+  readonly revision?: number | undefined;
   /** The keys whose values are to be read. */
   readonly keys: readonly string[];
+  /** If true, the values are not shortened for display. Default false. */
+  readonly needsWholeValues?: boolean;
+  /** Requests the most recently written key that still exists and is not one of these. It is returned as the page's only key. */
+  readonly lastWrittenExcept?: readonly string[];
   /** Requests one page of the keys that contain `filter`, beginning at `start`. */
   readonly list?: { readonly start: string; readonly filter: string };
 }
 
 export interface ValuePreview {
-  /** The beginning of the value, as text that is not sanitized. */
+  /** The value or its beginning, as text that is not sanitized. */
   readonly text: string;
   readonly bytes: number;
   /** The revision that wrote the value. */
@@ -32,19 +38,24 @@ export interface KeyspacePage {
 }
 
 /** @returns undefined if the store has not reached the revision yet, or has compacted it */
-export function readKeyspace(store: StoreReader, query: KeyspaceQuery): KeyspacePage | undefined {
-  const { revision, list } = query;
+export function readKeyspace(machine: Readonly<StateMachine>, query: KeyspaceQuery): KeyspacePage | undefined {
+  const { store } = machine;
+  const { revision = store.revision, list, needsWholeValues = false, lastWrittenExcept } = query;
   if (store.checkRevision(revision) !== undefined) return undefined;
   const values = query.keys.map((key) => {
     const version = store.getAtRevision(key, revision);
     return (
       version && {
-        text: shortenForDisplay(version.value),
+        text: needsWholeValues ? decodeUtf8Lossy(fromLatin1(version.value)) : shortenForDisplay(version.value),
         bytes: version.value.length,
         revision: version.revision,
       }
     );
   });
+  if (lastWrittenExcept !== undefined)
+    for (const key of machine.recentKeys())
+      if (!lastWrittenExcept.includes(key) && store.getAtRevision(key, revision) !== undefined)
+        return { values, keys: [key], next: undefined };
   const keys: string[] = [];
   if (list === undefined) return { values, keys, next: undefined };
   let scannedKeys = 0;

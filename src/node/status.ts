@@ -22,8 +22,6 @@ import type { Peers } from './peers.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const LOG_ENTRIES_MAX = 16;
-const TERMS_MAX = 32;
-const RECENT_KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
 export interface StatusContext {
@@ -31,13 +29,11 @@ export interface StatusContext {
   readonly options: Pick<NodeOptions, 'cluster' | 'raft'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
-  readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get' | 'skippedEntries'>;
+  readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
-  /** Stops the node after an error of its storage, and rethrows any other error. */
-  failStorage(error: unknown): void;
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
@@ -67,21 +63,17 @@ export function buildStatus(node: StatusContext): NodeStatus {
  * timer, which fires at `deadlineMs`.
  */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
-  // The keys are read first, because an unreadable key stops the node, and the status must report that.
-  const recentKeys = readRecentKeys(node);
-  const status = buildStatus(node);
   const local = {
     failure: node.quota.failureReason,
     isRefused: node.handshakes.isRejected,
-    committedConfig: node.raft.log.configAt(status.raft.commit),
+    committedConfig: node.raft.log.configAt(node.raft.log.commit),
     silentPeers: node.raft.silentPeers,
     timerTotalMs,
     electionTimer: readElectionTimer(node, deadlineMs),
     log: summarizeLogTail(node),
-    terms: node.raft.log.findTermStarts(TERMS_MAX),
-    recentKeys,
+    terms: node.raft.log.findTermStarts(),
   };
-  return { ...status, local };
+  return { ...buildStatus(node), local };
 }
 
 function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTimer | undefined {
@@ -126,20 +118,6 @@ function listProblems({ raft, quota, peers, env }: StatusContext): readonly stri
     ...peers.listProblems(env.nowMs()),
     ...(env.listProblems?.() ?? []),
   ];
-}
-
-/** Reads the most recently written keys and their values as text. If the disk is damaged, they may be unreadable. */
-function readRecentKeys(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
-  const { machine, quota } = node;
-  if (quota.failureReason !== undefined) return [];
-  try {
-    return machine
-      .recentKeys(RECENT_KEYS_MAX)
-      .map((key) => ({ key: shortenForDisplay(key), value: shortenForDisplay(machine.get(key) ?? '') }));
-  } catch (error) {
-    node.failStorage(error);
-    return [];
-  }
 }
 
 function describeMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {

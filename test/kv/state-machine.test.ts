@@ -254,15 +254,14 @@ describe('StateMachine', () => {
     expect(machine.findDueCompaction(10)).toBeUndefined();
   });
 
-  it('lists the most recently written keys first, and fills the rest of the list with other keys', () => {
+  it('lists the most recently written keys first, and forgets them in a restore', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (const key of ['c', 'a', 'b', 'd']) apply(machine, put(key, '1'));
     apply(machine, put('a', '2'));
     apply(machine, { kind: 'deleteRange', range: { start: 'd', end: undefined }, prevKv: false });
-    expect(machine.recentKeys(2)).toEqual(['a', 'b']);
-    expect(machine.recentKeys(9)).toEqual(['a', 'b', 'c']);
-    expect(restoreCopy(machine, engine).recentKeys(2)).toEqual(['a', 'b']);
+    expect([...machine.recentKeys()]).toEqual(['d', 'a', 'd', 'b', 'a', 'c']);
+    expect([...restoreCopy(machine, engine).recentKeys()]).toEqual([]);
   });
 
   it('rejects a transaction that reads more than a response may hold, and writes nothing', () => {

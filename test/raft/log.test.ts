@@ -19,19 +19,18 @@ function createEntries(firstIndex: number, ...terms: readonly number[]): readonl
 }
 
 describe('RaftLog', () => {
-  it('findTermStarts() finds the first entry of each of the newest terms', () => {
+  it('findTermStarts() finds the first entry of each term', () => {
     const log = new RaftLog({ index: 10, term: 2 }, CONFIG, createEntries(11, 2, 2, 2, 3, 7, 7, 7, 7, 7), 10);
     const starts = [
       { index: 11, term: 2 },
       { index: 14, term: 3 },
       { index: 15, term: 7 },
     ];
-    expect(log.findTermStarts(9)).toEqual(starts);
-    expect(log.findTermStarts(2)).toEqual(starts.slice(1));
+    expect(log.findTermStarts()).toEqual(starts);
     log.truncateAfter(14);
-    expect(log.findTermStarts(9)).toEqual(starts.slice(0, 2));
+    expect(log.findTermStarts()).toEqual(starts.slice(0, 2));
     log.truncateAfter(10);
-    expect(log.findTermStarts(9)).toEqual([]);
+    expect(log.findTermStarts()).toEqual([]);
   });
 
   it('takeUnsaved() reports the entry after which a truncated log continues', () => {

@@ -506,7 +506,6 @@ export class FakeCluster implements ClusterHandle {
         timerTotalMs: totalMs,
         terms: [],
         log: log.slice(-16),
-        recentKeys: node.keys,
       },
     };
   }

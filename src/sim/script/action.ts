@@ -118,7 +118,7 @@ export interface ActionContext {
   request(request: ClientRequest, via: number): Promise<ActionResult>;
   changeCluster(change: ClusterChange): Promise<ActionResult>;
   isConditionMet(condition: Condition): boolean;
-  expect(condition: Condition): ActionResult;
+  expect(condition: Condition): Promise<ActionResult>;
   expire(keyOrLeaseId: string): Promise<ActionResult>;
   undo(): Promise<ActionResult>;
   reset(): Promise<void>;
@@ -221,7 +221,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     },
     async perform({ ms, until }, executor) {
       await executor.time.runFor(ms, () => until !== undefined && executor.isConditionMet(until));
-      return until && executor.expect(until);
+      return until && (await executor.expect(until));
     },
     isOmittedFromCommandLog: true,
   },

@@ -1,12 +1,14 @@
-/** The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of the cluster's view. */
+/** The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of its context. */
 import type { NodeView } from '../../cluster/view.ts';
+import { textToLatin1 } from '../../lib/bytes.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
 import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ClusterViewWithTime } from '../time-travel/view.ts';
 import type { HistoryStatus } from '../linearizability/client-history.ts';
 import { parseNodeId } from '../engine/selectors.ts';
-import { type TrackedWrite, listNodesWithWrite } from './write-outcome.ts';
+import { type TrackedWrite, findTermAt, listNodesWithWrite } from './write-outcome.ts';
 
 /**
  * The status of a client's request, as it is typed in conditions. `refused` means that the request certainly had no effect, and
@@ -29,11 +31,15 @@ export interface Condition {
    * condition as it is typed.
    */
   readonly findEvidence: (context: ConditionContext) => string | undefined;
+  /** The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader. */
+  readonly read?: { readonly node: number; readonly query: KeyspaceQuery };
 }
 
 /** The state that conditions are checked against. */
 export interface ConditionContext {
   readonly view: ClusterViewWithTime;
+  /** Reads the store of a node. Returns undefined if the store cannot be read. */
+  readonly readKeyspace: (id: number, query: KeyspaceQuery) => KeyspacePage | undefined;
   /** The status of the last request, or undefined before the first one. */
   readonly requestStatus?: RequestStatus | undefined;
   /** The last write, and its outcome according to the nodes' logs. */
@@ -182,7 +188,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     syntax: 'n3 has entry 2 of term 4',
     description: 'the log of n3 has an entry of term 4 at index 2',
     check({ view }, id, index, term) {
-      const actualTerm = findTermAt(view, id, index);
+      const actualTerm = findTermAt(view.nodes, id, index);
       return actualTerm === term
         ? undefined
         : actualTerm === undefined
@@ -193,13 +199,14 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'n3 lacks entry 2 of term 4',
     description: 'the log of n3 has no entry of term 4 at index 2',
-    check: ({ view }, id, index, term) => (findTermAt(view, id, index) === term ? `that entry on n${id}` : undefined),
+    check: ({ view }, id, index, term) =>
+      findTermAt(view.nodes, id, index) === term ? `that entry on n${id}` : undefined,
   },
   {
     syntax: '3 copies of entry 2 of term 4',
     description: 'at least 3 logs have an entry of term 4 at index 2',
     check({ view }, expected, index, term) {
-      const count = view.nodes.filter(({ id }) => findTermAt(view, id, index) === term).length;
+      const count = view.nodes.filter(({ id }) => findTermAt(view.nodes, id, index) === term).length;
       return count >= expected ? undefined : `copies ${count}`;
     },
   },
@@ -228,7 +235,8 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'write committed',
     description: 'the last write is committed',
-    check: ({ lastWrite }) => (lastWrite?.outcome === 'committed' ? undefined : 'no committed write'),
+    check: ({ lastWrite, requestStatus }) =>
+      lastWrite && (lastWrite.outcome === 'committed' || requestStatus === 'ok') ? undefined : 'no committed write',
   },
   defineMessageCondition(
     'n1 rejected AppendEntries',
@@ -346,13 +354,6 @@ function findSplitVote({ view }: ConditionContext): string | undefined {
   return `the votes of term ${term} are split ${[...voteCounts.values()].join('–')}`;
 }
 
-/** Returns the term of an entry in a node's log. For a crashed node, it uses the log from before the crash. */
-function findTermAt({ nodes }: ClusterViewWithTime, id: number, index: number): number | undefined {
-  const status = nodes.find((node) => node.id === id)?.status;
-  if (status === undefined || index > status.raft.last.index) return undefined;
-  return status.local.terms.findLast((start) => start.index <= index)?.term;
-}
-
 /** Describes the first log entry in the trace that was overwritten by another entry. */
 function findOverwritten({ traceSource, view }: ConditionContext): string | undefined {
   const trace = traceSource?.trace() ?? [];
@@ -447,21 +448,21 @@ function listCandidates({ nodes }: ClusterViewWithTime): readonly { readonly id:
 
 /** @param node the node to check, or 0 for the leader */
 function createValueCondition(key: string, value: string, node: number): Condition {
-  // A node's status includes only the latest keys, and truncates long values.
-  const findMismatch: Condition['findMismatch'] = ({ view: { nodes, leader } }) => {
+  const query = { keys: [textToLatin1(key)], needsWholeValues: true };
+  const findMismatch: Condition['findMismatch'] = ({ view: { nodes, leader }, readKeyspace }) => {
     const id = node === 0 ? leader : node;
     if (id === 0) return 'no leader';
-    const status = nodes.find((each) => each.id === id)?.status;
-    if (status === undefined) return `no data of n${id}`;
-    const actualValue = status.local.recentKeys.find((keyValue) => keyValue.key === key)?.value;
+    // The view may show the past, so the store is read at the revision that the view shows.
+    const revision = nodes.find((each) => each.id === id)?.status?.revision;
+    const page = revision === undefined ? undefined : readKeyspace(id, { ...query, revision });
+    if (page === undefined) return `no readable store on n${id}`;
+    const actualValue = page.values[0]?.text;
     if (actualValue === value) return undefined;
     return actualValue === undefined ? `no ${key} on n${id}` : `${key} = ${actualValue} on n${id}`;
   };
   const text = `${key} = ${value}${node === 0 ? '' : ` on n${node}`}`;
-  return createCondition(
-    { text, description: `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}` },
-    findMismatch,
-  );
+  const description = `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}`;
+  return { ...createCondition({ text, description }, findMismatch), read: { node, query } };
 }
 
 /**

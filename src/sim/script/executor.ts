@@ -239,9 +239,15 @@ export class Executor implements ActionContext {
   }
 
   /** @throws ExpectationFailure with the actual state, if the condition does not hold */
-  expect(condition: Condition): ActionResult {
-    const mismatch = this.findMismatch(condition);
-    const { text } = condition;
+  async expect(condition: Condition): Promise<ActionResult> {
+    const { text, read } = condition;
+    let context = this.#buildConditionContext();
+    // Conditions are synchronous, so the store of a node in another thread is read in advance.
+    if (read !== undefined && this.cluster.inspectNode === undefined) {
+      const page = await this.cluster.readKeyspace(read.node === 0 ? context.view.leader : read.node, read.query);
+      context = { ...context, readKeyspace: () => page };
+    }
+    const mismatch = condition.findMismatch(context);
     if (mismatch !== undefined) throw new ExpectationFailure(`Expected ${text}, found ${mismatch}`);
     return { text: `Yes: ${text}` };
   }
@@ -267,6 +273,7 @@ export class Executor implements ActionContext {
     this.#trackLastWrite(view);
     return {
       view,
+      readKeyspace: (id, query) => this.cluster.inspectNode?.(id)?.readKeyspace(query),
       requestStatus: this.#lastRequest?.status,
       lastWrite: this.#lastRequest?.write,
       traceSource: this.cluster.time,
@@ -278,7 +285,7 @@ export class Executor implements ActionContext {
   #trackLastWrite(view: ClusterViewWithTime): void {
     if (view.time?.isPast === true) return;
     const lastRequest = this.#lastRequest;
-    if (lastRequest?.write !== undefined) lastRequest.write = updateTrackedWrite(lastRequest.write, view);
+    if (lastRequest?.write !== undefined) lastRequest.write = updateTrackedWrite(lastRequest.write, view, this.cluster);
   }
 
   /**

@@ -1,9 +1,11 @@
 /**
- * Inspects the nodes' logs to determine the outcome of a write whose client got no response. The functions are pure, and are
- * given one view of the cluster at a time. A view shows only the tail of each log, so entries that appear and disappear between
- * two views are missed.
+ * Inspects the nodes' logs to determine the outcome of a write whose client got no response. The functions are given one
+ * view of the cluster at a time. The logs of a simulated cluster are read directly. The view of a real cluster shows only the tail
+ * of each log, so a write is missed there if it leaves the tail between two views.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
+import { summarizeEntry } from '../../node/status.ts';
+import type { InteractiveCluster } from '../time-travel/api.ts';
 import type { ClusterViewWithTime } from '../time-travel/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
@@ -18,8 +20,8 @@ type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 
 export interface TrackedWrite {
   readonly request: ClientRequest;
-  /** The last index of each node when the write was sent. The write's entry has a higher index. */
-  readonly lastIndexes: ReadonlyMap<number, number>;
+  /** The index in each node's log after which further entries of the write can appear. */
+  readonly searchedIndexes: ReadonlyMap<number, number>;
   /** The log entries of the write. There are several if the client has retried it. */
   readonly entries: readonly EntryId[];
   /** This is undefined until a view shows the write in a log. */
@@ -27,58 +29,66 @@ export interface TrackedWrite {
 }
 
 /** Creates the tracking state for a write that is about to be sent. */
-export function createTrackedWrite(
-  request: ClientRequest,
-  { nodes }: Pick<ClusterViewWithTime, 'nodes'>,
-): TrackedWrite {
-  const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
-  return { request, lastIndexes, entries: [], outcome: undefined };
+export function createTrackedWrite(request: ClientRequest, { nodes }: ClusterViewWithTime): TrackedWrite {
+  const searchedIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
+  return { request, searchedIndexes, entries: [], outcome: undefined };
 }
 
 /** Updates a tracked write from a new view. The outcomes `committed` and `dropped` are final. */
-export function updateTrackedWrite(write: TrackedWrite, { nodes }: Pick<ClusterViewWithTime, 'nodes'>): TrackedWrite {
+export function updateTrackedWrite(
+  write: TrackedWrite,
+  { nodes }: Pick<ClusterViewWithTime, 'nodes'>,
+  cluster: Pick<InteractiveCluster, 'inspectNode'>,
+): TrackedWrite {
   if (write.outcome === 'committed' || write.outcome === 'dropped') return write;
   const entries = [...write.entries];
+  const searchedIndexes = new Map(write.searchedIndexes);
   for (const { id, status } of nodes) {
-    for (const logEntry of status?.local.log ?? []) {
-      const isKnown = entries.some((entry) => isSameEntry(entry, logEntry));
-      const isNew =
-        logEntry.index > (write.lastIndexes.get(id) ?? 0) && matchesSummary(write.request, logEntry.summary);
-      if (isNew && !isKnown) entries.push({ index: logEntry.index, term: logEntry.term });
+    const afterIndex = searchedIndexes.get(id) ?? 0;
+    for (const logEntry of cluster.inspectNode?.(id)?.readLog(afterIndex) ?? status?.local.log ?? []) {
+      const { index, term } = logEntry;
+      if (index <= afterIndex || entries.some((entry) => entry.index === index && entry.term === term)) continue;
+      const summary = 'summary' in logEntry ? logEntry.summary : summarizeEntry(logEntry);
+      if (matchesSummary(write.request, summary)) entries.push({ index, term });
     }
+    // Committed entries never change, so they need not be searched again.
+    searchedIndexes.set(id, Math.max(afterIndex, status?.raft.commit ?? 0));
   }
-  return { ...write, entries, outcome: findOutcome(entries, nodes) ?? write.outcome };
-}
-
-/** Returns undefined if the log entries in the view do not reveal the outcome of the write. */
-function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): WriteOutcome | undefined {
-  const committedEntries = nodes.flatMap(
-    ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
+  const committedEntries = entries.filter(({ index, term }) =>
+    nodes.some(({ id, status }) => index <= (status?.raft.commit ?? 0) && findTermAt(nodes, id, index) === term),
   );
-  if (entries.some((entry) => committedEntries.some((logEntry) => isSameEntry(logEntry, entry)))) return 'committed';
-  if (listNodesWithWrite({ entries }, nodes).length > 0) return 'logged';
-  // An entry can never be committed if it conflicts with a committed entry. Terms never decrease along a log, so a committed
-  // entry at another index can conflict too: an earlier entry with a higher term, or a later entry with a lower term.
-  const isRuledOut = ({ index, term }: EntryId): boolean =>
-    committedEntries.some(
-      (logEntry) =>
-        (logEntry.index <= index && logEntry.term > term) || (logEntry.index >= index && logEntry.term < term),
-    );
-  return entries.length > 0 && entries.every(isRuledOut) ? 'dropped' : undefined;
+  if (committedEntries.length > 0) return { ...write, entries: committedEntries, outcome: 'committed' };
+  if (entries.length === 0) return { ...write, searchedIndexes };
+  const isDropped =
+    listNodesWithWrite({ ...write, entries }, nodes).length === 0 && entries.every((entry) => isRuledOut(entry, nodes));
+  return { ...write, searchedIndexes, entries, outcome: isDropped ? 'dropped' : 'logged' };
 }
 
-/** Lists the nodes that have an entry of the write in their logs. */
-export function listNodesWithWrite(
-  { entries }: Pick<TrackedWrite, 'entries'>,
-  nodes: readonly NodeView[],
-): readonly number[] {
-  const hasEntry = ({ status }: NodeView): boolean =>
-    status?.local.log.some((logEntry) => entries.some((entry) => isSameEntry(entry, logEntry))) === true;
+/**
+ * Whether an entry that is in no log conflicts with a committed entry, and so can never be committed. Terms never decrease along
+ * a log, so an earlier committed entry with a higher term conflicts too.
+ */
+function isRuledOut({ index, term }: EntryId, nodes: readonly NodeView[]): boolean {
+  return nodes.some(({ id, status }) => {
+    const commit = status?.raft.commit ?? 0;
+    return commit >= index ? findTermAt(nodes, id, index) !== undefined : (findTermAt(nodes, id, commit) ?? 0) > term;
+  });
+}
+
+/** Lists the nodes that have an entry of the write in their logs, or have compacted the committed entry into a snapshot. */
+export function listNodesWithWrite({ entries, outcome }: TrackedWrite, nodes: readonly NodeView[]): readonly number[] {
+  const hasEntry = ({ id, status }: NodeView): boolean =>
+    entries.some(({ index, term }) =>
+      index < (status?.raft.first ?? 0) ? outcome === 'committed' : findTermAt(nodes, id, index) === term,
+    );
   return nodes.filter(hasEntry).map(({ id }) => id);
 }
 
-function isSameEntry(a: EntryId, b: EntryId): boolean {
-  return a.index === b.index && a.term === b.term;
+/** Returns the term of an entry in a node's log, if it has one. For a crashed node, it uses the log from before the crash. */
+export function findTermAt(nodes: readonly NodeView[], id: number, index: number): number | undefined {
+  const status = nodes.find((node) => node.id === id)?.status;
+  if (status === undefined || index > status.raft.last.index) return undefined;
+  return status.local.terms.findLast((start) => start.index <= index)?.term;
 }
 
 /** Whether the entry with this summary may belong to the request. In long summaries, `…` stands for omitted text. */

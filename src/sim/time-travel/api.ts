@@ -3,6 +3,7 @@ import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
+import type { Node } from '../../node/node.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';
 import type { ClusterViewWithTime } from './view.ts';
@@ -163,6 +164,8 @@ export interface InteractiveCluster extends Omit<
    * Resolves with undefined if the node is not running or lacks the revision, and rejects if the node fails during the call.
    */
   readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined>;
+  /** Gives synchronous access to a node, or returns undefined if it is down. Only clusters in virtual time have this method. */
+  inspectNode?(id: number): Pick<Node, 'readKeyspace' | 'readLog'> | undefined;
   readonly time?: TimeControl;
   /** The artificial delay of every healthy link, if the cluster was slowed down for a presentation. */
   readonly baseDelayMs?: number;

@@ -114,8 +114,7 @@ function shareUnchangedParts(previousNode: NodeView | undefined, node: NodeView)
   const engine = reuseIfEqual(previousStatus.engine, status.engine);
   const log = reuseIfEqual(previousStatus.local.log, local.log);
   const terms = reuseIfEqual(previousStatus.local.terms, local.terms);
-  const recentKeys = reuseIfEqual(previousStatus.local.recentKeys, local.recentKeys);
-  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, recentKeys } };
+  const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms } };
   return { ...node, status: { ...status, ...parts } };
 }
 

@@ -8,6 +8,7 @@ import { assert } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { NodeService, Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
+import type { Node } from '../../node/node.ts';
 import type { MutantRegistry, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
@@ -389,9 +390,12 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   async readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined> {
+    return this.inspectNode(id)?.readKeyspace(query);
+  }
+
+  inspectNode(id: number): Pick<Node, 'readKeyspace' | 'readLog'> | undefined {
     const state = this.#nodes.find(id)?.state;
-    const isUp = state === 'running' || state === 'frozen';
-    return isUp ? this.#host.node(id).node?.readKeyspace(query) : undefined;
+    return state === 'running' || state === 'frozen' ? this.#host.node(id).node : undefined;
   }
 
   onEvent(listener: (event: ClusterEvent) => void): () => void {

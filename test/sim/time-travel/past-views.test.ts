@@ -74,7 +74,7 @@ describe('PastViews', () => {
     past.stepBack('turn');
     const earlierStatus = past.shownView?.nodes[0]?.status;
     expect(laterStatus?.local.log).toBe(earlierStatus?.local.log);
-    expect(laterStatus?.local.recentKeys).toBe(earlierStatus?.local.recentKeys);
+    expect(laterStatus?.local.terms).toBe(earlierStatus?.local.terms);
   });
 
   test('discards the oldest views when it is full', LONG, () => {

@@ -135,7 +135,7 @@ describe('a run that is encoded as text', () => {
     const { cluster } = await replay(run);
     expect(cluster.hash).toBe(first.hash);
     // The mutant does not sync its log, so the write was lost in the power cut.
-    expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
+    expect(cluster.view().nodes.filter(({ status }) => status?.keys !== 0)).toEqual([]);
     // The next run has correct nodes again.
     await cluster.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1] });
     expect(await decodeRun(await cluster.time.share())).not.toHaveProperty('mutantName');

@@ -73,6 +73,10 @@ class User {
   }
 }
 
+function readColor(cluster: VirtualCluster, id: number): string | undefined {
+  return cluster.inspectNode(id)?.readKeyspace({ keys: ['color'] })?.values[0]?.text;
+}
+
 function waitForImmediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
@@ -92,7 +96,7 @@ async function runFailoverScenario(user: User): Promise<void> {
   await user.beginCommands(`isolate n${firstLeader}`);
   await user.step('nextTurn');
   await user.beginCommands('heal');
-  await user.stepUntil(() => cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'));
+  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'blue'));
   await user.beginCommands('add');
   await user.stepUntil(() => user.hasSucceeded('add'));
 }
@@ -128,9 +132,7 @@ async function runMemberChanges(user: User): Promise<void> {
   expect(formatMemberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
   await user.beginCommands('set color green');
   await user.stepUntil(() => user.hasSucceeded('set color green'));
-  await user.stepUntil(() =>
-    cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'green'),
-  );
+  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'green'));
 }
 
 describe('VirtualCluster', () => {
@@ -279,7 +281,7 @@ describe('hardware fault commands', () => {
     await user.stepUntil(() => user.hasSucceeded('set color red') && getStatus()?.storage === 'full');
     expect(getStatus()?.raft.durable).toBeLessThan(user.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0);
     await user.beginCommands(`disk n${fullDiskId} healthy`);
-    await user.stepUntil(() => getStatus()?.local.recentKeys[0]?.value === 'red');
+    await user.stepUntil(() => readColor(user.cluster, fullDiskId) === 'red');
   });
 
   test('a slow disk delays a write', async () => {
