@@ -1,13 +1,15 @@
 /**
- * Reads a window of the sorted keyspace, with the value that each replica has.
+ * Reads a window of the keyspace, with the value that each replica has. The keys are sorted, except that those of the background
+ * load come last. The last key that anybody else wrote is pinned, so that it is shown wherever the window is.
  *
- * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A
- * replica that cannot respond, because it is frozen or down, is read from another replica at that revision. That is correct because all
- * replicas have the same state at the same revision (State Machine Safety, Raft §5.4.3).
+ * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A replica that is
+ * frozen or down keeps the values that were last read from it, and its other values are unknown. They are never taken from
+ * another replica, because the panel is there to show whether the replicas agree.
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/keyspace-reader.ts';
+import { LOAD_KEYS } from '../../sim/script/workload.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { findNode } from './queries.ts';
 import { makePrintable } from './text.ts';
@@ -28,8 +30,6 @@ export interface KeyspaceWindow {
   /** The position of the first row among the matching keys. An offset beyond the end shows the last rows. */
   readonly offset: number;
   readonly count: number;
-  /** This key is read regardless of the filter and the offset. */
-  readonly pinnedKey?: string | undefined;
 }
 
 /** One row of the keyspace panel. Its key and values are shortened and made printable. */
@@ -39,6 +39,8 @@ export interface KeyRow {
   readonly value: string | undefined;
   /** The replicas whose value differs from `value`, ordered by id. Normal replication lag does not count as a difference. */
   readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
+  /** The replicas whose value is unknown, ordered by id. */
+  readonly unknownNodeIds: readonly number[];
   readonly isPinned: boolean;
 }
 
@@ -46,8 +48,6 @@ export interface KeyspaceView {
   readonly rows: readonly KeyRow[];
   /** The row of the pinned key. It is undefined if `rows` already contains that key. */
   readonly pinnedRow?: KeyRow | undefined;
-  /** The nodes whose state cannot be read. */
-  readonly unreadableNodeIds: readonly number[];
   /** The position of the first row among the keys that match the filter. */
   readonly offset: number;
   /** The number of matching keys, including those that only stale replicas have. It is a lower bound if `isTruncated` is true. */
@@ -59,18 +59,28 @@ interface Replica {
   readonly id: number;
   /** The revision is 0 for a node that has reported no status. */
   readonly revision: number;
+  readonly isRunning: boolean;
   readonly isKeepingUp: boolean;
+}
+
+/** The values that were read from a replica. A key that the replica did not have maps to undefined. */
+interface ReplicaValues {
+  readonly revision: number;
+  readonly values: ReadonlyMap<string, ValuePreview | undefined>;
 }
 
 /** Reads windows of the keyspace. It starts no timers, and `update` does not reject if a node fails. */
 export class KeyspaceWindowReader {
-  /** The result of the last update. It stays as it is while no node can be read. */
-  current: KeyspaceView = { rows: [], unreadableNodeIds: [], offset: 0, matchCount: 0, isTruncated: false };
+  /** The result of the last update. */
+  current: KeyspaceView = { rows: [], offset: 0, matchCount: 0, isTruncated: false };
   readonly #cluster: InteractiveCluster;
   /** Identifies the window and the replica states that `current` shows. It is empty if the window must be read again. */
   #cacheKey = '';
   /** The sorted keys that match a filter. */
   #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, cachedUntilMs: 0 };
+  /** The last values that were read from each replica, by node id. */
+  readonly #lastRead = new Map<number, ReplicaValues>();
+  #pinnedKey: string | undefined;
   #isReading = false;
 
   constructor(cluster: InteractiveCluster) {
@@ -86,9 +96,10 @@ export class KeyspaceWindowReader {
     const replicas = view.nodes.map((node) => ({
       id: node.id,
       revision: node.status?.revision ?? 0,
+      isRunning: node.state === 'running',
       isKeepingUp: isKeepingUp(node, view),
     }));
-    const cacheKey = JSON.stringify([window, replicas, view.term, view.runningCount]);
+    const cacheKey = JSON.stringify([window, replicas, view.term]);
     if (this.#isReading || cacheKey === this.#cacheKey) return;
     this.#cacheKey = cacheKey;
     this.#isReading = true;
@@ -96,46 +107,50 @@ export class KeyspaceWindowReader {
   }
 
   async #readWindow(replicas: readonly Replica[], window: KeyspaceWindow): Promise<void> {
-    await this.#updateListing(replicas, textToLatin1(window.filter));
+    const newestFirst = replicas.toSorted((a, b) => b.revision - a.revision);
+    await this.#updateListing(newestFirst, textToLatin1(window.filter));
+    await this.#updatePinnedKey(newestFirst);
     const { keys: matchingKeys, isTruncated } = this.#listing;
     const offset = Math.max(0, Math.min(window.offset, matchingKeys.length - window.count));
     const windowKeys = matchingKeys.slice(offset, offset + window.count);
-    const pinnedKey = window.pinnedKey === undefined ? undefined : textToLatin1(window.pinnedKey);
+    const pinnedKey = this.#pinnedKey;
     const keys = pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
-    const pages = await Promise.all(replicas.map((replica) => this.#readReplica(replica, { keys })));
-    const readableReplicas = replicas.flatMap((replica, i) =>
-      pages[i] === undefined ? [] : { ...replica, ...pages[i] },
-    );
-    const [newestReplica] = readableReplicas.toSorted((a, b) => b.revision - a.revision);
-    if (newestReplica === undefined) return;
-    const comparedReplicas = readableReplicas.filter(
-      (replica) => !replica.isKeepingUp || replica.revision === newestReplica.revision,
-    );
-    const rows = keys.map((key, row): KeyRow => ({
-      key: makePrintable(decodeUtf8Lossy(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
-      value: formatValue(newestReplica.values[row]),
-      differences: comparedReplicas
-        .filter(({ values }) => !isSameValue(values[row], newestReplica.values[row]))
-        .map(({ id, values }) => ({ node: id, value: formatValue(values[row]) })),
-      isPinned: key === pinnedKey,
-    }));
-    const pinnedRow = keys === windowKeys ? undefined : rows.pop();
-    const unreadableNodeIds = replicas.filter((_, i) => pages[i] === undefined).map(({ id }) => id);
-    this.current = {
-      rows,
-      pinnedRow,
-      unreadableNodeIds,
-      offset,
-      matchCount: matchingKeys.length,
-      isTruncated,
-    };
+    const readings = await Promise.all(replicas.map((replica) => this.#readValues(replica, keys)));
+    const rows = keys.flatMap((key) => buildRow(key, readings, key === pinnedKey) ?? []);
+    const pinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true ? rows.pop() : undefined;
+    this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated };
+  }
+
+  /** Asks the newest replica that responds. A replica remembers only its latest writes, so the key is kept if it names none. */
+  async #updatePinnedKey(newestFirst: readonly Replica[]): Promise<void> {
+    for (const replica of newestFirst) {
+      const page = await this.#readReplica(replica, { keys: [], lastWrittenExcept: LOAD_KEYS });
+      this.#pinnedKey = page?.keys[0] ?? this.#pinnedKey;
+      if (page !== undefined) return;
+    }
+  }
+
+  /** Reads values from a replica. If the replica does not respond, the result has the values that were last read from it. */
+  async #readValues(replica: Replica, keys: readonly string[]): Promise<Replica & ReplicaValues> {
+    const { id, revision } = replica;
+    const page = await this.#readReplica(replica, { keys });
+    if (page !== undefined)
+      this.#lastRead.set(id, { revision, values: new Map(keys.map((key, i) => [key, page.values[i]])) });
+    return { ...replica, values: new Map(), ...this.#findLastRead(replica) };
+  }
+
+  /** Returns undefined if the replica has lost that state by a wipe or a rewind, or is running and has moved on. */
+  #findLastRead({ id, revision, isRunning }: Replica): ReplicaValues | undefined {
+    const readRevision = this.#lastRead.get(id)?.revision ?? 0;
+    if (isRunning ? readRevision !== revision : readRevision > revision) this.#lastRead.delete(id);
+    return this.#lastRead.get(id);
   }
 
   /**
    * Lists the keys of the newest replica. The stale replicas are listed too, because they may still have keys that the newest
-   * replica has deleted.
+   * replica has deleted. A replica that does not respond contributes the keys that were last read from it.
    */
-  async #updateListing(replicas: readonly Replica[], filter: string): Promise<void> {
+  async #updateListing(newestFirst: readonly Replica[], filter: string): Promise<void> {
     const startedMs = performance.now();
     if (filter === this.#listing.filter && startedMs < this.#listing.cachedUntilMs) {
       this.#cacheKey = '';
@@ -143,12 +158,16 @@ export class KeyspaceWindowReader {
     }
     const keys = new Set<string>();
     let [bytes, listedRevision, hasMorePages] = [0, 0, false];
-    for (const replica of replicas.toSorted((a, b) => b.revision - a.revision)) {
+    for (const replica of newestFirst) {
       if (listedRevision > 0 && (replica.isKeepingUp || replica.revision === listedRevision)) continue;
       let start: string | undefined = '';
       while (start !== undefined && bytes < LISTING_BYTES_MAX) {
         const page = await this.#readReplica(replica, { keys: [], list: { start, filter } });
-        if (page === undefined) break;
+        if (page === undefined) {
+          for (const [key, value] of this.#findLastRead(replica)?.values ?? [])
+            if (value !== undefined && key.includes(filter)) keys.add(key);
+          break;
+        }
         for (const key of page.keys) {
           if (!keys.has(key)) bytes += key.length + KEY_OVERHEAD_BYTES;
           keys.add(key);
@@ -158,34 +177,48 @@ export class KeyspaceWindowReader {
         hasMorePages ||= start !== undefined;
       }
     }
-    if (listedRevision === 0) return;
+    const loadKeys = LOAD_KEYS.filter((key) => keys.delete(key));
     const cachedUntilMs = hasMorePages ? startedMs + LISTING_CACHE_TIME_FACTOR * (performance.now() - startedMs) : 0;
     this.#listing = {
       filter,
-      keys: [...keys].toSorted(),
-      isTruncated: bytes >= LISTING_BYTES_MAX,
+      keys: [...keys].toSorted().concat(loadKeys),
+      isTruncated: bytes >= LISTING_BYTES_MAX || (listedRevision === 0 && this.#lastRead.size > 0),
       cachedUntilMs,
     };
   }
 
-  /** Reads the state of a replica at its revision. If the replica cannot respond, another replica is read at that revision. */
+  /** Reads the state of a replica at its revision. Returns undefined if the replica cannot respond. */
   async #readReplica(
     { id, revision }: Replica,
     query: Omit<KeyspaceQuery, 'revision'>,
   ): Promise<KeyspacePage | undefined> {
     if (revision === 0) return undefined;
-    const otherIds = this.#cluster.nodes.map((node) => node.id).filter((other) => other !== id);
-    for (const sourceNodeId of [id, ...otherIds]) {
-      try {
-        const page = await this.#cluster.readKeyspace(sourceNodeId, { ...query, revision });
-        if (page !== undefined) return page;
-      } catch {
-        // The node has crashed or stalled during the call, so the next update tries again.
-        this.#cacheKey = '';
-      }
+    try {
+      return await this.#cluster.readKeyspace(id, { ...query, revision });
+    } catch {
+      // The node has crashed or stalled during the call, so the next update tries again.
+      this.#cacheKey = '';
+      return undefined;
     }
-    return undefined;
   }
+}
+
+/** Compares the replicas' values of a key. Returns undefined if no replica is known to have the key. */
+function buildRow(key: string, readings: readonly (Replica & ReplicaValues)[], isPinned: boolean): KeyRow | undefined {
+  const knownReadings = readings.filter(({ values }) => values.has(key));
+  const [newest] = knownReadings.toSorted((a, b) => b.revision - a.revision);
+  if (newest === undefined || knownReadings.every(({ values }) => values.get(key) === undefined)) return undefined;
+  const newestValue = newest.values.get(key);
+  return {
+    key: makePrintable(decodeUtf8Lossy(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
+    value: formatValue(newestValue),
+    differences: knownReadings
+      .filter((replica) => !replica.isKeepingUp || replica.revision === newest.revision)
+      .filter(({ values }) => !isSameValue(values.get(key), newestValue))
+      .map(({ id, values }) => ({ node: id, value: formatValue(values.get(key)) })),
+    unknownNodeIds: readings.filter(({ values }) => !values.has(key)).map(({ id }) => id),
+    isPinned,
+  };
 }
 
 function formatValue(value: ValuePreview | undefined): string | undefined {

@@ -31,7 +31,6 @@ export class DashboardSession {
   #dashboard: DashboardState;
   #listener: (() => void) | undefined;
   #keyspaceRowCount = 1;
-  #lastWrittenKey: string | undefined;
 
   constructor(cluster: InteractiveCluster, onQuit: () => void) {
     this.#cluster = cluster;
@@ -74,10 +73,7 @@ export class DashboardSession {
 
   /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
-    const outcome = await this.#commandRunner.run(command, (action) => {
-      if (action.kind === 'request' && action.request.kind !== 'get') this.#lastWrittenKey = action.request.key;
-      this.#showNotice(`${command} …`, 'muted');
-    });
+    const outcome = await this.#commandRunner.run(command, () => this.#showNotice(`${command} …`, 'muted'));
     if ('failure' in outcome) {
       const remedy = this.#cluster.view().leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
       this.#showNotice(outcome.failure + remedy, 'bad');
@@ -131,9 +127,8 @@ export class DashboardSession {
 
   async #readKeyspace(): Promise<void> {
     const { filter, scrollOffset } = this.#controls;
-    const pinnedKey = this.#lastWrittenKey;
     const count = this.#keyspaceRowCount - (this.#dashboard.keyspace.pinnedRow === undefined ? 0 : 1);
-    await this.#keyspaceReader.update({ filter, offset: scrollOffset, count, pinnedKey });
+    await this.#keyspaceReader.update({ filter, offset: scrollOffset, count });
   }
 
   /** Shows the user's action immediately, and its effect on the keyspace as soon as the keyspace has been read. */

@@ -13,7 +13,7 @@ const INTERVAL_MS_MIN = 50;
 /** While this many writes are pending, further writes are skipped. */
 const IN_FLIGHT_MAX = 32;
 /** The prefix keeps these keys apart from those of other programs, and from those already in an existing data directory. */
-const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
+export const LOAD_KEYS: readonly string[] = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
 /** The workload of the lessons. Its keys are short so that they fit into the diagrams. */
 const LESSON_WORKLOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It is coprime to the number of keys, so that every key is read. */
@@ -27,7 +27,7 @@ export class DemoWorkload {
   readonly #onAcknowledged: () => void;
   #stopTimer: (() => void) | undefined;
   #rate = 0;
-  #keys: readonly string[] = KEYS;
+  #keys: readonly string[] = LOAD_KEYS;
   #inFlightCount = 0;
   /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
   readonly #sentWrites = new RewindableCounter();
@@ -62,7 +62,7 @@ export class DemoWorkload {
   setRate(writesPerSecond: number): void {
     if (!Number.isInteger(writesPerSecond) || writesPerSecond < 0 || writesPerSecond > RATE_MAX)
       throw new OxideError('bad_request', `The load must be 0 to ${RATE_MAX} writes a second`);
-    this.#configure(writesPerSecond, KEYS);
+    this.#configure(writesPerSecond, LOAD_KEYS);
   }
 
   /** Starts the workload that the lessons use: 20 writes a second to the keys x, y and z. */

@@ -11,14 +11,14 @@ const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
 /**
  * Formats each row like `x=2 = = 1`: the key and its newest value, followed by one item for each of the three replicas. The item
- * is `=` if the replica has the same value, `?` if the replica cannot be read, and otherwise the replica's value. `-` stands for
+ * is `=` if the replica has the same value, `?` if its value is unknown, and otherwise the replica's value. `-` stands for
  * a missing key.
  */
-function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[] {
-  return rows.map(({ key, value, differences }) => {
+function formatRows({ rows }: KeyspaceView): readonly string[] {
+  return rows.map(({ key, value, differences, unknownNodeIds }) => {
     const replicas = [1, 2, 3].map((id) => {
       const difference = differences.find(({ node }) => node === id);
-      return difference === undefined ? (unreadableNodeIds.includes(id) ? '?' : '=') : (difference.value ?? '-');
+      return difference === undefined ? (unknownNodeIds.includes(id) ? '?' : '=') : (difference.value ?? '-');
     });
     return [`${key}=${value ?? '-'}`, ...replicas].join(' ');
   });
@@ -33,8 +33,8 @@ async function readView(
   return reader.current;
 }
 
-async function readRows(cluster: InteractiveCluster): Promise<readonly string[]> {
-  return formatRows(await readView(cluster));
+async function readRows(cluster: InteractiveCluster, reader?: KeyspaceWindowReader): Promise<readonly string[]> {
+  return formatRows(await readView(cluster, {}, reader));
 }
 
 /** Starts three simulated nodes, with n1 as the leader. Virtual time advances only while one of the returned helpers runs. */
@@ -67,15 +67,48 @@ describe('the keyspace of a simulated cluster', () => {
     await runUntilDone(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
     await waitForReplication();
     const staleRows = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
-    expect(await readRows(cluster)).toEqual(staleRows);
+    const reader = new KeyspaceWindowReader(cluster);
+    expect(await readRows(cluster, reader)).toEqual(staleRows);
     expect(await readView(cluster)).toMatchObject({ matchCount: 3 });
     await cluster.node(3).crash();
-    expect(await readRows(cluster)).toEqual(staleRows);
+    expect(await readRows(cluster, reader)).toEqual(staleRows);
     await cluster.node(3).wipe();
-    expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
+    expect(await readRows(cluster, reader)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
     do cluster.time.control('previousTurn');
     while (cluster.view().atMs > healthyMs);
-    expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
+    // The wipe has destroyed the past values of n3.
+    expect(await readRows(cluster, reader)).toEqual(['gone=1 = = ?', 'x=1 = = ?']);
+  });
+
+  test('marks the values that were never read from a crashed replica as unknown', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    await runUntilDone(client.set('read', '1'));
+    await waitForReplication();
+    await readRows(cluster, reader);
+    await runUntilDone(client.set('unread', '1'));
+    await waitForReplication();
+    await cluster.node(3).crash();
+    expect(await readRows(cluster, reader)).toEqual(['read=1 = = =', 'unread=1 = = ?']);
+    for (const node of cluster.nodes) await node.crash();
+    await cluster.node(2).wipe();
+    expect(await readRows(cluster, reader)).toEqual(['read=1 = ? =', 'unread=1 = ? ?']);
+  });
+
+  test('ranks other keys above those of the load, and pins the last one that any client wrote', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    for (const key of ['name', 'zone', 'load/z', 'team', 'load/a']) await runUntilDone(client.set(key, '1'));
+    await waitForReplication();
+    const { rows } = await readView(cluster, {}, reader);
+    expect(rows.map(({ key }) => key)).toEqual(['load/z', 'name', 'team', 'zone', 'load/a']);
+    expect((await readView(cluster, { count: 1 }, reader)).pinnedRow).toMatchObject({ key: 'team', value: '1' });
+    await runUntilDone(client.delete('team'));
+    await waitForReplication();
+    expect(await readView(cluster, { count: 1 }, reader)).toMatchObject({
+      rows: [{ key: 'load/z', isPinned: true }],
+      pinnedRow: undefined,
+    });
   });
 
   test('does not report normal replication lag as a difference', async () => {
@@ -147,10 +180,13 @@ describe('the keyspace of a real cluster', () => {
       const client = cluster.client();
       const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
       await Promise.all([...keys.map((key) => client.set(key, 'v')), client.set('größe', 'x'.repeat(1_000_000))]);
-      await until('the view has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 2501));
+      const revision = await client.set('k2000', 'v');
+      await until('the view has all keys', () =>
+        cluster.view().nodes.every(({ status }) => status?.revision === revision),
+      );
       const reader = new KeyspaceWindowReader(cluster);
       const readWindow = (window: Partial<KeyspaceWindow>) => readView(cluster, { count: 2, ...window }, reader);
-      const topView = await readWindow({ pinnedKey: 'k2000' });
+      const topView = await readWindow({});
       expect(topView).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
       expect(formatRows(topView)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
       expect(await readWindow({ offset: 1000 })).toMatchObject({
@@ -172,14 +208,22 @@ describe('the keyspace of a real cluster', () => {
   test('can be read although a node is frozen, and shows that node’s last values', async () => {
     const cluster = await startCluster();
     const client = cluster.client();
+    const reader = new KeyspaceWindowReader(cluster);
     await client.set('x', '1');
-    await until('all nodes have the key', async () => (await readRows(cluster)).join() === 'x=1 = = =');
+    await until('all nodes have the key', async () => (await readRows(cluster, reader)).join() === 'x=1 = = =');
     await cluster.transferLeader(1).catch(() => undefined);
     await awaitConvergence(cluster);
+    await until(
+      'n3 has been read',
+      async () =>
+        cluster.view().nodes.every(({ status }) => status?.keys === 1) &&
+        (await readRows(cluster, reader)).join() === 'x=1 = = =',
+    );
     cluster.node(3).freeze();
     await client.set('x', '2');
-    await until('n3 differs', async () => (await readRows(cluster)).join() === 'x=2 = = 1');
+    await until('n3 differs', async () => (await readRows(cluster, reader)).join() === 'x=2 = = 1');
+    expect(await readRows(cluster)).toEqual(['x=2 = = ?']);
     cluster.node(3).thaw();
-    await until('n3 has caught up', async () => (await readRows(cluster)).join() === 'x=2 = = =');
+    await until('n3 has caught up', async () => (await readRows(cluster, reader)).join() === 'x=2 = = =');
   });
 });

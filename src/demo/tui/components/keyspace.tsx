@@ -1,4 +1,4 @@
-/** The keys with their newest values. Each replica has a column: `=` if it agrees, otherwise its own value or `≠`. */
+/** The keys with their newest values. Each replica has a column: `=` if it agrees, `?` if that is unknown, otherwise its own value or `≠`. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
@@ -32,6 +32,7 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
   );
   const valueWidth = availableWidth - keyWidth;
   const filter = clip(makePrintable(uiState.filter), 10);
+  const emptyText = filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
   return (
     <Panel
       title={filter === '' ? 'Keyspace' : `Keys /${filter}`}
@@ -40,24 +41,26 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
       height={height}
     >
       <Muted>{alignLeft('key', keyWidth) + alignLeft('value', valueWidth) + headings.join('')}</Muted>
-      {rows.length === 0 && <Muted>{filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.'}</Muted>}
+      {rows.length === 0 && (
+        <Muted>{nodes.every(({ state }) => state !== 'running') ? 'No node is running.' : emptyText}</Muted>
+      )}
       {rows.map((row, position) => (
         <Box key={position}>
           <Span tone={row.isPinned ? 'action' : 'plain'}>
             {alignLeft(row.isPinned ? `› ${row.key}` : row.key, keyWidth - 1)}{' '}
           </Span>
           <Span bold={row.value !== undefined}>{alignLeft(row.value ?? '(none)', valueWidth)}</Span>
-          <Span>{nodes.map(({ id }, column) => drawReplica(row, id, keyspace, at(headings, column).length))}</Span>
+          <Span>{nodes.map(({ id }, column) => drawReplica(row, id, at(headings, column).length))}</Span>
         </Box>
       ))}
     </Panel>
   );
 }
 
-function drawReplica(row: KeyRow, id: number, { unreadableNodeIds }: KeyspaceView, width: number): ReactNode {
+function drawReplica(row: KeyRow, id: number, width: number): ReactNode {
   const difference = row.differences.find(({ node }) => node === id);
   if (difference === undefined)
-    return <Muted key={id}>{alignRight(unreadableNodeIds.includes(id) ? '?' : '=', width)}</Muted>;
+    return <Muted key={id}>{alignRight(row.unknownNodeIds.includes(id) ? '?' : '=', width)}</Muted>;
   const text = width < WIDE_REPLICA_WIDTH ? '≠' : (difference.value ?? '–');
   return <Span key={id} tone="warning">{` ${alignRight(text, width - 1)}`}</Span>;
 }
