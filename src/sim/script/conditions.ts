@@ -147,7 +147,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'equal',
     description: 'all running servers have the same log',
-    check: ({ view }) => describeLogDifference(view.nodes.filter(({ state }) => state === 'running')),
+    check: ({ view }) => describeLogDifference(view.nodes),
   },
   {
     syntax: 'history',
@@ -466,17 +466,15 @@ function createValueCondition(key: string, value: string, node: number): Conditi
 }
 
 /**
- * Describes how the logs differ, or returns undefined if they are equal and fully applied. Equal last entries imply equal logs
- * (Log Matching, Raft §5.3).
+ * Describes how the logs of the running nodes differ, or returns undefined if they are equal and fully applied. A node that is
+ * starting has not reported its log yet. Equal last entries imply equal logs (Log Matching, Raft §5.3).
  */
 function describeLogDifference(nodes: readonly NodeView[]): string | undefined {
-  const logEnds = nodes.map(({ id, status }) => {
+  if (nodes.some(({ state }) => state === 'starting')) return 'a node that is still starting';
+  const runningNodes = nodes.filter(({ state }) => state === 'running');
+  const logEnds = runningNodes.map(({ id, status }) => {
     const { last = { index: 0, term: 0 }, applied = 0 } = status?.raft ?? {};
-    return {
-      id,
-      end: `${last.index}@${last.term}, applied ${applied}`,
-      isFullyApplied: applied === last.index,
-    };
+    return { id, end: `${last.index}@${last.term}, applied ${applied}`, isFullyApplied: applied === last.index };
   });
   const isEqual = logEnds.every(({ end, isFullyApplied }) => isFullyApplied && end === logEnds[0]?.end);
   return isEqual ? undefined : logEnds.map(({ id, end }) => `n${id} ${end}`).join('; ');
