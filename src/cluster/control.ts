@@ -33,6 +33,7 @@ export interface WorkerConfig {
   readonly raft: NonNullable<NodeOptions['raft']>;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
+  readonly memtableBytes?: number;
   readonly historyRevisions?: number;
   readonly server: ClientPortSettings | undefined;
   /**

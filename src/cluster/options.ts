@@ -26,7 +26,7 @@ import type { WorkerConfig } from './control.ts';
 /** The options that are passed on to each node. */
 export type NodeSettings = Pick<
   ClusterOptions,
-  'electionMs' | 'heartbeatMs' | 'leaseReads' | 'snapshotEntries' | 'historyRevisions'
+  'electionMs' | 'heartbeatMs' | 'leaseReads' | 'snapshotEntries' | 'memtableBytes' | 'historyRevisions'
 >;
 
 const ELECTION_MS_DEFAULT = 250;
@@ -53,6 +53,7 @@ const CLUSTER_VALIDATORS: OptionValidators<ClusterOptions> = {
   leaseReads: expectBoolean,
   autoRestart: expectBoolean,
   snapshotEntries: expectNatural(1),
+  memtableBytes: expectNatural(4096),
   historyRevisions: expectNatural(0),
 };
 
@@ -134,14 +135,15 @@ export function checkClusterOptions(rawOptions: ClusterOptions): ClusterOptions 
 export function createNodeSettings({
   leaseReads = false,
   snapshotEntries = 100_000,
+  memtableBytes,
   historyRevisions,
   ...timeouts
-}: NodeSettings): Pick<WorkerConfig, 'raft' | 'requestTimeoutMs' | 'snapshotEntries' | 'historyRevisions'> {
+}: NodeSettings): Pick<WorkerConfig, 'raft' | 'requestTimeoutMs' | (keyof NodeSettings & keyof WorkerConfig)> {
   return {
     raft: { ...resolveTimeouts(timeouts), leaseReads },
     requestTimeoutMs: 10_000,
     snapshotEntries,
-    ...omitUndefined({ historyRevisions }),
+    ...omitUndefined({ memtableBytes, historyRevisions }),
   };
 }
 

@@ -8,8 +8,8 @@ import { MemoryStore } from './memory-store.ts';
 
 export type StorageChoice =
   | { readonly kind: 'memory' }
-  /** `options` defaults to {@link DEFAULT_LSM_OPTIONS}, which suit a server. */
-  | { readonly kind: 'lsm'; readonly options?: LsmOptions };
+  /** `options` overrides {@link DEFAULT_LSM_OPTIONS}, which suit a server. */
+  | { readonly kind: 'lsm'; readonly options?: Partial<LsmOptions> };
 
 export interface OpenStoreOptions {
   readonly fs: FileSystem;
@@ -33,7 +33,7 @@ export function openStore({ fs, directory, choice, compactor }: OpenStoreOptions
       return new LsmStore({
         fs,
         directory: `${directory}/lsm`,
-        options: choice.options ?? DEFAULT_LSM_OPTIONS,
+        options: { ...DEFAULT_LSM_OPTIONS, ...choice.options },
         ...(compactor === undefined ? {} : { compactor }),
       });
     default:

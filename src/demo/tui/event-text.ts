@@ -51,7 +51,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
         ? createPlainText(`transfers leadership to n${detail.to}`)
         : createWarningText(`aborts the transfer to n${detail.to}`);
     case 'snapshotSaved':
-      return createPlainText(`takes a snapshot at index ${detail.index}`);
+      return createPlainText(event.kind === 'flush' ? text : `takes a snapshot at index ${detail.index}`);
     case 'snapshotSent':
       return createPlainText(`sends InstallSnapshot to n${detail.to}`);
     case 'snapshotInstalled':

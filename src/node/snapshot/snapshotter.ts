@@ -157,26 +157,33 @@ export class Snapshotter {
       if (!this.#isBusy) quota.recordBackgroundSuccess();
       else if (!isPausing && !this.#isUrgent && env.nowMs() > startMs)
         this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - startMs);
-      hasMoreWork = checkpoints.engine.doBackgroundWork() || (this.#isBusy && this.#pauseUntilMs === undefined);
+      hasMoreWork =
+        checkpoints.engine.doBackgroundWork(this.#logCompaction) || (this.#isBusy && this.#pauseUntilMs === undefined);
     });
     if (!hasSucceeded) this.abort();
     if (hasMoreWork) env.wake();
   }
+
+  readonly #logCompaction = (description: string): void =>
+    this.#node.logEvent(1, 'compaction', `compacts its tables: ${description}`);
 
   /** Removes one log segment, and writes part of a snapshot or begins one that is due. Disk errors propagate to the caller. */
   #advance(nowMs: number): void {
     const { logStore } = this.#node;
     if (logStore.hasSegmentsToRemove) logStore.removeNextSegment();
     if (this.#currentSnapshot === undefined) return this.#beginIfDue(nowMs);
-    const { index, writer, requests } = this.#currentSnapshot;
-    const { env } = this.#node;
+    const { index, writer, requests, estimatedBytes } = this.#currentSnapshot;
+    const { env, checkpoints } = this.#node;
     const untilMs = env.nowMs() + WRITE_MS_PER_TURN;
     let isDone = writer.advance();
     // A single turn may append megabytes to the log, so one slice is not always enough to keep up.
     while (!isDone && this.#isBehindSchedule && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
     this.#currentSnapshot = undefined;
-    this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
+    // The LSM engine saves a snapshot by flushing its memtable, unless the memtable is empty.
+    if (checkpoints.kind === 'lsm' && estimatedBytes > 0)
+      this.#node.logEvent(1, 'flush', `flushes its memtable at index ${index}`, { kind: 'snapshotSaved', index });
+    else this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
     this.#onSaved(index, requests, nowMs);
   }
 

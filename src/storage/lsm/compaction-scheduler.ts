@@ -70,19 +70,18 @@ export class CompactionScheduler {
   /**
    * Starts, advances or finishes a compaction. Each call does a bounded amount of work.
    *
+   * @param onCompacted called once a merge is in the manifest
    * @returns whether this thread has more to do right now
    * @throws CorruptionError that names the damaged table; StorageError for a permanent disk failure
    */
-  work(): boolean {
+  work(onCompacted?: (description: string) => void): boolean {
     const running = this.#runningCompaction;
     if (running === undefined) return this.#startNext();
-    if (running.steps === undefined) {
-      if (running.result === undefined) return false;
-      this.#finishCompaction(running, running.result);
-      return true;
-    }
-    const step = running.steps.next();
-    if (step.done === true) this.#finishCompaction(running, step.value);
+    const result = running.steps === undefined ? running.result : running.steps.next().value;
+    if (result === undefined) return running.steps !== undefined;
+    const previousCount = this.completedCount;
+    this.#finishCompaction(running, result);
+    if (this.completedCount > previousCount) onCompacted?.(describeCompaction(running.plan));
     return true;
   }
 

@@ -122,6 +122,9 @@ export const DEFAULT_LSM_OPTIONS: LsmOptions = {
   openTablesMax: 1000,
 };
 
+/** The demo's memtable fills in about 7 s at 20 writes a second, so that flushes and compactions can be watched. */
+export const DEMO_MEMTABLE_BYTES: number = 48 * 1024;
+
 /** The maximum number of levels, including level 0. */
 export const LEVELS_MAX = 7;
 
