@@ -255,6 +255,8 @@ export interface ReadResult {
   readonly value: string | undefined;
   readonly revision: number;
   readonly modRevision: number;
+  /** How the node confirmed this read: by ReadIndex (`index`) or by the leader's `lease`. It is `none` if the node does not say. */
+  readonly confirmedBy: 'index' | 'lease' | 'none';
 }
 
 /** A client that also reports the position of a write in the Raft log, and the revision of a read. */

@@ -7,7 +7,7 @@ import { type Schema, bytes, array, literalTrue, natural, optional, text, tagged
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
-import { errorCode, watchEvent, leaderHint, watchRequest, truncatedText } from './watch-codec.ts';
+import { confirmation, errorCode, watchEvent, leaderHint, watchRequest, truncatedText } from './watch-codec.ts';
 
 /** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */
 export type ClientItem =
@@ -56,7 +56,7 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
     ok: [1, { index: uint }],
     session: [3, { id: positiveInt }],
     done: [4, { index: uint, result: operationResult }],
-    read: [9, { index: uint, result: queryResult }],
+    read: [9, { index: uint, result: queryResult, confirmedBy: confirmation }],
     leader: [5, { leader: positiveInt }],
     error: [8, { code: errorCode, message: truncatedText, leader: optional(leaderHint) }],
   },
@@ -66,10 +66,11 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
       index: index.read(reader),
       result: result.read(reader),
     }),
-    read: ({ index, result }, reader) => ({
+    read: ({ index, result, confirmedBy }, reader) => ({
       kind: 'read',
       index: index.read(reader),
       result: result.read(reader),
+      confirmedBy: confirmedBy.read(reader),
     }),
   },
 );

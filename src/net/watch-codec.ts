@@ -11,10 +11,11 @@ import {
   text,
   taggedUnion,
   converted,
+  enumeration,
 } from '../lib/codec/schema.ts';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { changes, range } from '../kv/operation-codec.ts';
-import type { LeaderHint, WatchEvent, WatchRequest } from './protocol.ts';
+import type { LeaderHint, ReadConfirmation, WatchEvent, WatchRequest } from './protocol.ts';
 
 const TEXT_CHARS_MAX = 1_024;
 
@@ -26,6 +27,7 @@ export const truncatedText: Schema<string> = converted(
   (fullText) => fullText.slice(0, TEXT_CHARS_MAX),
   (decodedText) => decodedText,
 );
+export const confirmation: Schema<ReadConfirmation> = enumeration('none', 'index', 'lease');
 export const leaderHint: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: shortText }));
 /**
  * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. This is the only safe choice, because

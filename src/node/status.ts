@@ -19,6 +19,7 @@ import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
 import type { Peers } from './peers.ts';
+import type { RequestTracker } from './requests.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const LOG_ENTRIES_MAX = 16;
@@ -34,6 +35,7 @@ export interface StatusContext {
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
+  readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
@@ -72,6 +74,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
     electionTimer: readElectionTimer(node, deadlineMs),
     log: summarizeLogTail(node),
     terms: node.raft.log.findTermStarts(),
+    waitingReads: node.requests.listWaitingReads().map(({ id, key }) => ({ id, key: shortenForDisplay(key) })),
   };
   return { ...buildStatus(node), local };
 }

@@ -174,7 +174,12 @@ const REPLIES: readonly Reply[] = [
       lease: -1n,
       value,
     };
-    return { kind: 'read', index: 5, result: { kind: 'page', revision: 9, keyValues: [keyValue], more: true } };
+    return {
+      kind: 'read',
+      confirmedBy: 'index',
+      index: 5,
+      result: { kind: 'page', revision: 9, keyValues: [keyValue], more: true },
+    };
   }),
   { kind: 'done', index: 5, result: { kind: 'leaseRevoke', revision: MAX_SAFE, id: 7n } },
   ...ERROR_CODES.map((code): Reply => ({ kind: 'error', code, message: `No: "${code}" 🦀` })),

@@ -293,7 +293,12 @@ export class FakeCluster implements ClusterHandle {
       get: () => Promise.reject(new OxideError('closed', 'Not implemented by FakeCluster')),
       read: (key) => {
         const revision = this.#getNode(this.#leader).log.length + 1;
-        return respond(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
+        return respond(`get ${String(key)}`, {
+          value: read(key),
+          revision,
+          modRevision: revision,
+          confirmedBy: 'index' as const,
+        });
       },
       getText: (key) => respond(`get ${String(key)}`, read(key)),
       delete: (key) => respond(`delete ${String(key)}`, read(key) !== undefined),
@@ -506,6 +511,7 @@ export class FakeCluster implements ClusterHandle {
         timerTotalMs: totalMs,
         terms: [],
         log: log.slice(-16),
+        waitingReads: [],
       },
     };
   }

@@ -40,6 +40,7 @@ export function createCasMismatchReply(index: number, actual?: Uint8Array): Repl
 export function createGetReply(value: Uint8Array | undefined, index = 1): Reply {
   return {
     kind: 'read',
+    confirmedBy: 'index',
     index,
     result: { kind: 'get', revision: 1, keyValue: value && createKeyValue('', value) },
   };

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
+import { DEMO_MEMTABLE_BYTES } from '../../storage/lsm/table-format.ts';
 import { CLIENT_PORT_OPTION, parseClientPort } from '../addresses.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
@@ -44,6 +45,7 @@ export const command: CliCommand = {
     '-n, --nodes N': `Number of nodes of a new cluster, 1 to 9 (default ${DEFAULT_NODE_COUNT})`,
     '-d, --data DIR': 'Keep the data in DIR (default: a temporary directory)',
     ...ENGINE_OPTION,
+    '--lease-reads': 'Let the leader serve reads under its lease, without a round trip to a majority',
     ...TRANSPORT_OPTION,
     ...CLIENT_PORT_OPTION,
     '--seed N': `Seed of the election timeouts, and of everything in a simulated run (default: random; ${DEFAULT_SEED} if simulated)`,
@@ -99,6 +101,8 @@ function readOptions(args: Args, nodes: number | undefined): ClusterOptions {
   return {
     clientPorts: { basePort: parseClientPort(args) },
     ...parseEngine(args),
+    memtableBytes: DEMO_MEMTABLE_BYTES,
+    ...(args.has('lease-reads') && { leaseReads: true }),
     ...parseTransport(args),
     ...omitUndefined({ nodes, seed, dataDir: data && resolve(data) }),
   };

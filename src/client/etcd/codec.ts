@@ -85,7 +85,7 @@ function createWriteResponse(result: OperationResult): NodeResponse {
 }
 
 function createReadResponse(result: QueryResult): NodeResponse {
-  return { kind: 'read', index: 0, result };
+  return { kind: 'read', index: 0, result, confirmedBy: 'none' };
 }
 
 /** Builds the call for an operation. @throws OxideError `bad_request` if the operation cannot be sent to etcd */

@@ -114,5 +114,5 @@ function toAttemptOutcome(outcome: CallResult<NodeResponse>, responseKind: 'read
   const failure = translateFailure(outcome, responseKind === 'read');
   if (typeof failure !== 'string') return toResponseOutcome(failure);
   const result = { kind: 'rejected', reason: failure, revision: 0, compactedRevision: 0 } as const;
-  return toResponseOutcome({ kind: responseKind, index: 0, result });
+  return toResponseOutcome({ kind: responseKind, index: 0, result, confirmedBy: 'none' });
 }

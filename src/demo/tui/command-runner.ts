@@ -4,6 +4,7 @@ import type { Action } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
+import { describeReadWait, listWaitingReads } from './queries.ts';
 import { Tour } from './tour.ts';
 
 /**
@@ -11,6 +12,11 @@ import { Tour } from './tour.ts';
  * order to complete.
  */
 const PENDING_COMMANDS_MAX = 20;
+const CONFIRMATION_TEXTS = {
+  index: ' (confirmed by ReadIndex)',
+  lease: " (confirmed by the leader's lease)",
+  none: '',
+};
 
 /** A successful command yields its action and the response text, which may be empty. A failed command yields the reason. */
 export type CommandOutcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
@@ -27,9 +33,9 @@ export class CommandRunner {
 
   /**
    * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take a while,
-   * `onWait` is called first.
+   * `onWait` is called first. It is called again, with a reason, whenever a node reports that a `get` waits for something new.
    */
-  async run(command: string, onWait: (action: Action) => void): Promise<CommandOutcome> {
+  async run(command: string, onWait: (action: Action, reason?: string) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
@@ -43,8 +49,10 @@ export class CommandRunner {
       onWait(parsedAction);
     }
     this.#pendingCount += 1;
+    const stopWatching = this.#watchRead(parsedAction, (reason) => onWait(parsedAction, reason));
     try {
-      return { action: parsedAction, response: (await this.executor.perform(parsedAction)).text };
+      const { text, confirmedBy = 'none' } = await this.executor.perform(parsedAction);
+      return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
     } catch (error) {
       const isOutcomeUnknown =
         parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
@@ -53,6 +61,24 @@ export class CommandRunner {
       };
     } finally {
       this.#pendingCount -= 1;
+      stopWatching?.();
     }
+  }
+
+  /** If the action is a `get`, reports what it waits for until the returned function is called. */
+  #watchRead(action: Action, onReason: (reason: string) => void): (() => void) | undefined {
+    if (action.kind !== 'request' || action.request.kind !== 'get') return undefined;
+    const { cluster } = this.executor;
+    const { request, via } = action;
+    // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be waiting.
+    const earlierIds = new Set(cluster.view().nodes.flatMap((node) => listWaitingReads(node, request.key)));
+    let lastReason: string | undefined;
+    return cluster.onView(({ nodes }) => {
+      const targets = nodes.filter(({ id }) => via === 0 || id === via);
+      const node = targets.find((each) => listWaitingReads(each, request.key).some((id) => !earlierIds.has(id)));
+      const reason = node && describeReadWait(node);
+      if (reason !== undefined && reason !== lastReason) onReason(reason);
+      lastReason = reason;
+    });
   }
 }

@@ -1,6 +1,8 @@
 /** Queries on the view of a cluster that both the panels and the tour use. */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { textToLatin1 } from '../../lib/bytes.ts';
 import { isLearner } from '../../net/protocol.ts';
+import { shortenForDisplay } from '../../node/status.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 
 /** Returns undefined for a node that was removed, and for the id 0. */
@@ -26,6 +28,19 @@ export function isFollowingLeader(view: ClusterView, { id, state, status }: Node
 /** Whether a node is a voter, which during joint consensus includes the voters of both configurations. */
 export function isVoter({ memberRole }: Pick<NodeView, 'memberRole'>): boolean {
   return memberRole !== 'none' && !isLearner(memberRole);
+}
+
+/** Returns the request ids of the reads of `key` that wait at a running node for their confirmation. */
+export function listWaitingReads({ state, status }: NodeView, key: string): readonly number[] {
+  const displayedKey = shortenForDisplay(textToLatin1(key));
+  const reads = state === 'running' ? (status?.local.waitingReads ?? []) : [];
+  return reads.filter((read) => read.key === displayedKey).map(({ id }) => id);
+}
+
+/** Says what an unconfirmed read at this node waits for, as in `waits for a majority: n1 knows no leader`. */
+export function describeReadWait({ id, status }: NodeView): string {
+  const leader = status?.raft.leader ?? 0;
+  return `waits for a majority: ${leader === 0 ? `n${id} knows no leader` : `n${leader} must confirm that it still leads`}`;
 }
 
 /** Whether a node is isolated, or on a side of a partition that has no majority of the voters. */

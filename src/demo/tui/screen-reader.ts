@@ -47,8 +47,9 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     lastPage = page;
   };
   const runCommand = async (command: string): Promise<void> => {
-    const outcome = await commandRunner.run(command, () => {
-      if (cluster.view().time?.isRunning === false)
+    const outcome = await commandRunner.run(command, (_action, reason) => {
+      if (reason !== undefined) printSentence(`${command} ${reason}`);
+      else if (cluster.view().time?.isRunning === false)
         printLine('Time is paused, so there is no answer until you type run.');
     });
     if ('failure' in outcome) printSentence(outcome.failure);

@@ -73,7 +73,12 @@ export class DashboardSession {
 
   /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
-    const outcome = await this.#commandRunner.run(command, () => this.#showNotice(`${command} …`, 'muted'));
+    const outcome = await this.#commandRunner.run(command, (_action, reason) => {
+      if (reason === undefined) return this.#showNotice(`${command} …`, 'muted');
+      const text = `${command} ${reason}`;
+      this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'warning' });
+      this.#showNotice(text, 'warning');
+    });
     if ('failure' in outcome) {
       const remedy = this.#cluster.view().leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
       this.#showNotice(outcome.failure + remedy, 'bad');

@@ -2,6 +2,7 @@
  * The actions that a user can perform on a cluster. One table defines how each action is formatted as a command and how it is
  * executed. Key bindings, the prompt and scripts all use this table.
  */
+import type { ReadResult } from '../../client/api.ts';
 import type { MessageAction, TimeAction, InteractiveCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -96,6 +97,8 @@ export type NodeAction = Action<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'
  */
 export interface ActionResult {
   readonly text: string;
+  /** For a `get`, how the node confirmed the read. */
+  readonly confirmedBy?: ReadResult['confirmedBy'];
 }
 
 /** The operations that only the test server supports (test-executor.ts). */

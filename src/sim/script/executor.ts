@@ -226,10 +226,10 @@ export class Executor implements ActionContext {
     this.#lastRequest = trackedRequest;
     this.#requestCount += 1;
     try {
-      const text = await sendRequest(request, this.#getClient(via, request), this.history);
+      const result = await sendRequest(request, this.#getClient(via, request), this.history);
       trackedRequest.status = 'ok';
       if (request.kind === 'set') this.#acknowledgedPuts.add(this.clock.nowMs());
-      return { text };
+      return result;
     } catch (error) {
       trackedRequest.status = classifyRequestError(error);
       throw error;
@@ -325,7 +325,7 @@ export function classifyRequestError(error: unknown): 'refused' | 'unknown' {
 }
 
 /** Sends a request and records it in the history. Returns a short description of the response. */
-async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<string> {
+async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<ActionResult> {
   const { kind, key } = request;
   const record = <T>(send: () => Promise<T>, withResponse: (response: T) => ObservedStep): Promise<T> =>
     history.record('user', request, send, withResponse);
@@ -335,14 +335,14 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
         () => client.write(key, request.value),
         ({ revision }) => ({ ...request, revision }),
       );
-      return `at index ${index}`;
+      return { text: `at index ${index}` };
     }
     case 'delete': {
       const didExist = await record(
         () => client.delete(key),
         (existed) => ({ ...request, existed }),
       );
-      return didExist ? 'deleted' : 'was not there';
+      return { text: didExist ? 'deleted' : 'was not there' };
     }
     case 'cas': {
       const { expected, value } = request;
@@ -350,14 +350,14 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
         () => client.cas(key, expected, value),
         (swapped) => ({ ...request, swapped }),
       );
-      return isSwapped ? 'swapped' : `unchanged: the value is not ${expected}`;
+      return { text: isSwapped ? 'swapped' : `unchanged: the value is not ${expected}` };
     }
     case 'get': {
-      const { value } = await record(
+      const { value, confirmedBy } = await record(
         () => client.read(key),
         (result) => ({ ...request, ...result }),
       );
-      return value ?? 'no such key';
+      return { text: value ?? 'no such key', confirmedBy };
     }
     default:
       return unreachable(kind);

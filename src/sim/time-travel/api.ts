@@ -87,6 +87,8 @@ export interface RunSetup {
   readonly oneEntryPerAppend?: true;
   /** If set, a new leader appends no no-op entry, as in the figures of the paper. */
   readonly omitsNoop?: true;
+  /** Whether a leader serves reads under its lease. It requires all extensions. Default: false. */
+  readonly leaseReads?: boolean;
 }
 
 export interface TimedCommand {

@@ -7,6 +7,7 @@ import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
 import type { LinkQuality } from '../engine/network.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
+import { DEMO_MEMTABLE_BYTES } from '../../storage/lsm/table-format.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { SLOW_SYNC_MS } from '../../cluster/hardware.ts';
 import type { Hardware, LinkView } from '../../cluster/view.ts';
@@ -15,11 +16,12 @@ import { type RunSetup, EXTENSIONS } from './api.ts';
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
 export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'isTraced'> {
-  /** The name of the mutant that the nodes run. This field and the next three are described in `RunSetup`. */
+  /** The name of the mutant that the nodes run. This field and the next four are described in `RunSetup`. */
   readonly mutantName: string | undefined;
   readonly oneEntryPerAppend?: true | undefined;
   readonly omitsNoop?: true | undefined;
   readonly extensions?: RunSetup['extensions'];
+  readonly leaseReads?: boolean | undefined;
   readonly nodes: readonly number[];
   /** The ids of the initial voters. */
   readonly initialMembers: readonly number[];
@@ -146,6 +148,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
         // down, the others never quiesce, so the cost of advancing the clock depends on the number of heartbeats.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
+        leaseReads: settings.leaseReads === true,
         noop: settings.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),
@@ -160,7 +163,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       segmentBytesMax: 1024 * 1024,
       ...(isInstant ? TEST_SERVER_HISTORY_LIMITS : { historyRevisions: RETAINED_WRITES }),
       reserveBytes: 0,
-      storage: { kind: engine },
+      storage: { kind: engine, options: isInstant ? {} : { memtableBytesMax: DEMO_MEMTABLE_BYTES } },
       mutantName,
     },
     getRaftOverrides: (id) => computeTimeoutRange(timeoutOrder, id),
@@ -172,13 +175,13 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
 
 type SelectableSettings = Pick<
   RunSettings,
-  'seed' | 'timeoutOrder' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions'
+  'seed' | 'timeoutOrder' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions' | 'leaseReads'
 >;
 
 /** Copies only those settings that a lesson or a recorded run may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, timeoutOrder = [], mutantName, oneEntryPerAppend, omitsNoop, extensions } = source;
-  return { seed, timeoutOrder, mutantName, oneEntryPerAppend, omitsNoop, extensions };
+  const { seed, timeoutOrder = [], mutantName, oneEntryPerAppend, omitsNoop, extensions, leaseReads } = source;
+  return { seed, timeoutOrder, mutantName, oneEntryPerAppend, omitsNoop, extensions, leaseReads };
 }

@@ -9,6 +9,7 @@ import { crc32 } from '../../lib/crc32.ts';
 import { OxideError } from '../../lib/errors.ts';
 import {
   type Codec,
+  bool,
   createCodec,
   float,
   array,
@@ -65,6 +66,7 @@ const RUN_CODEC: Codec<RecordedRun> = createCodec(
     oneEntryPerAppend: optional(literalTrue),
     omitsNoop: optional(literalTrue),
     extensions: optional(array(enumeration(...EXTENSIONS), EXTENSIONS.length)),
+    leaseReads: optional(bool),
   }),
 );
 
@@ -152,8 +154,9 @@ function computeChecksum(body: string): string {
   return crc32(encodeUtf8(body)).toString(16).padStart(8, '0');
 }
 
-/** Whether the version is well-formed, and the positions are in order and within the limits. */
-function isValidRun({ version, actions, position }: RecordedRun): boolean {
+/** Whether the version is well-formed, the settings fit together, and the positions are in order and within the limits. */
+function isValidRun({ version, actions, position, leaseReads, extensions }: RecordedRun): boolean {
+  if (leaseReads === true && extensions !== undefined) return false;
   const positions = [...actions.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
     const previous = positions[i - 1];

@@ -67,7 +67,7 @@ const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<RunSetup, 'seed' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions'> {
+    Pick<RunSetup, 'seed' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions' | 'leaseReads'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */

@@ -45,6 +45,16 @@ test('reports events, responses and the status as sentences', async () => {
   await enterLine('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });
 
+test('says how a read was confirmed, or what it waits for', async () => {
+  const { enterLine } = await startScreenReader();
+  await enterLine('run 1s', /run 1s: done/);
+  await enterLine('get x', /Time is paused/);
+  await enterLine('run 1s', /^get x: no such key \(confirmed by ReadIndex\)\.$[^]*run 1s: done/m);
+  await enterLine('isolate n2', /done/);
+  await enterLine('get x via n2', /Time is paused/);
+  await enterLine('run 1s', /^get x via n2 waits for a majority: /m);
+});
+
 test('explains why a command cannot be executed', async () => {
   const { enterLine } = await startScreenReader();
   await enterLine('crahs n1', /did you mean "crash"\?/);

@@ -19,8 +19,8 @@ export function drawScreen(dashboard: DashboardState, terminal: Size): string {
 }
 
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
-export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory') {
-  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine });
+export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory', leaseReads = false) {
+  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine, leaseReads });
   const session = new DashboardSession(cluster, () => undefined);
   session.subscribe(() => undefined);
   onTestFinished(async () => {

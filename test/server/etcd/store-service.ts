@@ -72,7 +72,7 @@ export class StoreService implements NodeService {
         this.#scheduleWatchDelivery();
         return createResultReply(this.machine.apply(this.machine.appliedIndex + 1, request.command));
       case 'query':
-        return serveRead(this.machine, request);
+        return serveRead(this.machine, request, 'index');
       case 'status':
         return { kind: 'status', status: STATUS };
       case 'transferLeader':

@@ -41,7 +41,7 @@ class FakeStore {
         if (request.query.kind === 'get') return createGetReply(this.values.get(request.query.key));
         const keyValues = Array.from(this.values, ([key, value]) => createKeyValue(key, value));
         const result = { kind: 'page', revision: 1, keyValues, more: false } as const;
-        return { kind: 'read', index: this.index, result };
+        return { kind: 'read', confirmedBy: 'index', index: this.index, result };
       }
       case 'write':
         return this.#write(decodeCommand(request.command));

@@ -1,0 +1,57 @@
+/** Tests that the dashboard shows how reads are confirmed, and what the LSM engine does. */
+import { expect, test } from 'vitest';
+import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
+import { LONG } from '../../support/long.ts';
+import { openSession } from './support.ts';
+
+async function openEventLog(...options: Parameters<typeof openSession>) {
+  const { session, type, cluster } = await openSession(...options);
+  /** Runs a command, lets `ms` of virtual time pass, and returns the texts of the events since the command. */
+  const run = async (command: string, ms = 300): Promise<string> => {
+    const earlierEvents = new Set(session.getState().events);
+    await type(`:${command}\r`, 0);
+    await new Promise((resolve) => setImmediate(resolve));
+    // A simulated cluster publishes a view at the end of each `runFor`.
+    for (let leftMs = ms; leftMs > 0; leftMs -= 100) await cluster.time.runFor(Math.min(100, leftMs), () => false);
+    await type('', 0);
+    const events = session.getState().events.filter((event) => !earlierEvents.has(event));
+    return events.map(({ node, text }) => (node === 0 ? text : `n${node} ${text}`)).join('\n');
+  };
+  return { run, session };
+}
+
+test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
+  const { run } = await openEventLog(3);
+  await run('set größe 1');
+  expect(await run('get größe')).toBe('get größe → 1 (confirmed by ReadIndex)');
+  await run('isolate n1', 0);
+  expect(await run('get größe via n1', 1000)).toMatch(
+    /waits for a majority: n1 must confirm that it still leads[^]*waits for a majority: n1 knows no leader/,
+  );
+  // The read that still waits at n1 must not be mistaken for this one.
+  await run('slow n2>n3 100ms', 0);
+  expect(await run('get größe')).not.toContain('n1 knows no leader');
+  expect(await run('heal', 1000)).toContain('get größe via n1 → 1 (confirmed by ReadIndex)');
+});
+
+test('with lease reads, a get names the lease only if the lease confirmed it', async () => {
+  const { run, session } = await openEventLog(3, 'memory', true);
+  expect(await run('get x')).toContain("(confirmed by the leader's lease)");
+  expect(await run('get x via n2')).toContain('(confirmed by ReadIndex)');
+  // While the followers are frozen the lease expires, and nobody else is elected.
+  await run('freeze n2', 0);
+  await run('freeze n3', 0);
+  await run('freeze n1', 240);
+  await run('thaw n1', 0);
+  await run('get x via n1', 5);
+  expect(await run('thaw n2', 1000)).toContain('get x via n1 → no such key (confirmed by ReadIndex)');
+  await session.run('share');
+  expect(await decodeRun(session.exitMessage)).toMatchObject({ leaseReads: true });
+});
+
+test('every LSM tree flushes and compacts within a minute at 20 writes a second', LONG, async () => {
+  const { run } = await openEventLog(3, 'lsm');
+  const events = await run('load 20', 45_000);
+  for (const id of [1, 2, 3])
+    expect(events).toMatch(new RegExp(`(n${id} flushes its memtable[^]*){4}n${id} compacts its tables: L0 4 → L1`));
+});
