@@ -5,7 +5,7 @@
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
 import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
-import { findNode, findTerm, isInMinority } from './queries.ts';
+import { findNode, findTerm, isInMinority, listWaitingReads } from './queries.ts';
 import {
   createNodePrompt,
   findFaultPrompt,
@@ -81,6 +81,18 @@ export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
     checkEffect: checkPartition,
   },
   { title: 'Heal the network', checkRepair: checkHeal },
+  {
+    title: 'Read at an isolated leader',
+    checkPreconditions: findUnhealthyClusterPrompt,
+    introduce: ({ view: { leader } }) => createNodePrompt('Isolate the leader.', `isolate n${leader}`, leader, 'x'),
+    checkEffect: checkIsolatedRead,
+  },
+  {
+    title: 'Catch up by a snapshot',
+    checkPreconditions: promptToLeaveFollowerBehind,
+    introduce: promptToRestartFollower,
+    checkEffect: checkSnapshot,
+  },
   {
     title: 'Lose the majority',
     checkPreconditions: findUnhealthyClusterPromptAllowingCrashes,
@@ -279,6 +291,66 @@ function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefin
     );
   }
   return undefined;
+}
+
+function checkIsolatedRead(previousView: ClusterViewWithTime, { view }: TourInput): StepProgress | undefined {
+  const node = findNode(view, previousView.leader);
+  if (node?.state !== 'running' || !isInMinority(view, node)) return undefined;
+  const { id } = node;
+  if (listWaitingReads(node, 'x').length === 0)
+    return { text: `n${id} is cut off, but it still has the data. Ask it for x.`, command: `get x via n${id}` };
+  const roleText = node.status?.raft.role === 'leader' ? 'It still believes that it leads' : 'It has stepped down';
+  return {
+    pages: [
+      `n${id} has not answered: your read waits for a majority. ${roleText}, and it cannot know what the others have committed ` +
+        'since the cut. Its own copy of x may be stale, and a linearizable read must never return stale data (§8).',
+      'A leader notes its commitIndex, exchanges heartbeats with a majority to confirm that it still leads, and answers once it has ' +
+        'applied that index. This is ReadIndex (thesis, §6.4). With --lease-reads it skips the heartbeats while it holds a lease, ' +
+        'which ends before another leader can be elected if clocks drift little (§6.4.1).',
+    ],
+  };
+}
+
+/** Prompts until one follower is down, and the leader has discarded the next entry that this follower needs. */
+function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
+  const { view } = input;
+  const [follower] = listCrashed(view);
+  const preconditionPrompt = findUnhealthyClusterPrompt(input, follower?.status === undefined ? [] : [follower]);
+  if (preconditionPrompt !== undefined) return preconditionPrompt;
+  if (follower?.status === undefined) {
+    const { id } = at(listFollowers(view), 0);
+    return createNodePrompt(`Crash a follower, n${id}, so that it falls behind.`, `crash n${id}`, id, 'c');
+  }
+  const { id, first, applied } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
+  const nextIndex = follower.status.raft.last.index + 1;
+  if (applied < nextIndex) return { text: `Write something that n${follower.id} misses.`, command: 'set y 2' };
+  if (first > nextIndex) return undefined;
+  return { text: `n${follower.id} lacks entry ${nextIndex}. Compact the leader's log.`, command: `snapshot n${id}` };
+}
+
+function promptToRestartFollower({ view }: TourInput): Prompt {
+  const { id } = at(listCrashed(view), 0);
+  return createNodePrompt(`Restart n${id}, which lacks entries that the leader discarded.`, `restart n${id}`, id, 'r');
+}
+
+function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): StepProgress | undefined {
+  const { id, status: statusBefore } = at(listCrashed(previousView), 0);
+  const node = findNode(input.view, id);
+  if (statusBefore === undefined || (node?.state !== 'starting' && node?.state !== 'running')) return undefined;
+  const lastIndex = statusBefore.raft.last.index;
+  if (node.status === undefined || node.status.raft.last.index <= lastIndex)
+    return findFaultPrompt(input) ?? { text: `Waiting for n${id} to catch up.` };
+  // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's log.
+  const { first } = node.status.raft;
+  if (first <= lastIndex + 1) return findUnhealthyClusterPrompt(input);
+  return {
+    pages: [
+      'A log cannot grow forever. Each node saves its state machine as a snapshot from time to time, and discards the entries that the ' +
+        `snapshot covers (§7). The log of n${id} ended at index ${lastIndex}, and the leader no longer had entry ${lastIndex + 1}.`,
+      `So the leader sent its snapshot in an InstallSnapshot request. n${id} replaced its state machine with it, and now has ` +
+        `everything up to index ${first - 1} without having seen the entries that it missed. AppendEntries continues from there (§7).`,
+    ],
+  };
 }
 
 function findUnhealthyClusterPromptAllowingCrashes(input: TourInput): Prompt | undefined {

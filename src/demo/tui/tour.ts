@@ -9,7 +9,7 @@ import { type StepProgress, STEPS } from './tour-steps.ts';
 
 /** One page of the tour. A page without a command is either an explanation, or says what the tour is waiting for. */
 export interface TourPage extends Prompt {
-  /** For example `Tour 3/8: Crash the leader`. */
+  /** For example `Tour 3/10: Crash the leader`. */
   readonly title: string;
   /** What {@link Tour.turnPage} will do on this page. The value is `skip` if the step has not yet reached its explanation. */
   readonly nextAction: 'skip' | 'next' | 'finish';

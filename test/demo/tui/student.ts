@@ -28,7 +28,7 @@ export class Student {
 
   /** The index of the current step, or Infinity after the tour has ended. */
   get stepIndex(): number {
-    return Number(/\d/.exec(this.tour.observe()?.title ?? '')?.[0] ?? Infinity) - 1;
+    return Number(/\d+/.exec(this.tour.observe()?.title ?? '')?.[0] ?? Infinity) - 1;
   }
 
   get leader(): number {

@@ -13,14 +13,14 @@ test.each([
   const student = await startStudent(5, 1, ...commands);
   expect(student.page.command).toBeDefined();
   await student.followTour();
-  expect(student.explanations.filter(Boolean)).toHaveLength(8);
+  expect(student.explanations.filter(Boolean)).toHaveLength(10);
 });
 
-test.each([1, 2, 4, 6])('continues after %i steps were skipped', async (skipCount) => {
+test.each([1, 2, 4, 6, 7, 8])('continues after %i steps were skipped', async (skipCount) => {
   const student = await startStudent(3, skipCount);
   while (student.stepIndex < skipCount) student.tour.turnPage();
   await student.followTour();
-  expect(student.explanations.filter(Boolean)).toHaveLength(8 - skipCount);
+  expect(student.explanations.filter(Boolean)).toHaveLength(10 - skipCount);
 });
 
 test.each(Array.from({ length: 10 }, (_, seed) => seed))(
@@ -35,6 +35,6 @@ test.each(Array.from({ length: 10 }, (_, seed) => seed))(
       else await student.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodeCount)}`);
     }
     await student.followTour();
-    expect(student.explanations.filter(Boolean)).toHaveLength(8);
+    expect(student.explanations.filter(Boolean)).toHaveLength(10);
   },
 );

@@ -8,7 +8,7 @@ const PAGES_MAX = 60;
 
 /** Returns the top border of the tour's panel, and the text of the panel as one line. */
 function readPage(screen: string): { readonly topBorder: string; readonly text: string } {
-  const [, topBorder = '', body = ''] = /(Tour \d\/8:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
+  const [, topBorder = '', body = ''] = /(Tour \d+\/10:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
   return { topBorder, text: body.replaceAll(/[│\s]+/g, ' ').trim() };
 }
 
@@ -28,9 +28,9 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   pty.sendKeys(`${process.execPath} ${BIN} demo --client-port ${await findFreePorts(5)}`, 'Enter');
   await pollScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
   pty.sendKeys('t');
-  await pollScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/8'));
+  await pollScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/10'));
   pty.sendKeys('Escape');
-  await pollScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/8'));
+  await pollScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/10'));
   pty.sendKeys('t');
 
   let screen = '';
@@ -51,9 +51,9 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
     pty.sendKeys(...(chooseKeys(page) ?? []));
   }
   expect(pages.join('\n')).toMatch(
-    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
+    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
   );
-  await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 8/8'));
+  await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
   pty.sendKeys('q');
   await pollScreen(
     pty,

@@ -30,8 +30,10 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
     expect(student.explanations[4]).toContain(`The majority elected n${student.leader}`);
     await student.followTour();
     expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
-    expect(student.explanations[6]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
-    expect(student.explanations[7]).toContain(`n${student.leader} became leader in term ${cluster.view().term}`);
+    expect(student.explanations[6]).toMatch(/waits for a majority.*\n.*ReadIndex/);
+    expect(student.explanations[7]).toContain('InstallSnapshot');
+    expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
+    expect(student.explanations[9]).toContain(`n${student.leader} became leader in term ${cluster.view().term}`);
   },
 );
 
@@ -69,6 +71,45 @@ test(
     expect(student.page).toMatchObject({ command: 'heal' });
   },
 );
+
+test('explains a read at an isolated leader only once a read of x waits at that node', async () => {
+  const student = await startStudent(3, 1);
+  while (student.stepIndex < 6) student.tour.turnPage();
+  const { leader } = student;
+  await student.followPage();
+  for (const command of ['get y via n' + leader, `get x via n${(leader % 3) + 1}`]) await student.type(command);
+  await student.wait(1000);
+  expect(student.page.command).toBe(`get x via n${leader}`);
+  await student.followPage();
+  await student.wait();
+  expect(student.page.text).toContain(
+    `n${leader} has not answered: your read waits for a majority. It has stepped down`,
+  );
+});
+
+test.each([true, false])('explains InstallSnapshot only if a snapshot was installed (%s)', async (isInstalled) => {
+  const student = await startStudent(5, 1);
+  const installs: string[] = [];
+  student.executor.cluster.onEvent(({ node, detail }) => {
+    if (detail.kind === 'snapshotInstalled') installs.push(`n${node} replaced .* up to index ${detail.index} `);
+  });
+  while (student.stepIndex < 7) student.tour.turnPage();
+  while (student.page.command?.startsWith('restart') !== true) await student.followPage();
+  const { command } = student.page;
+  if (isInstalled) await student.followTour(8);
+  else {
+    // The next leader still has its whole log. The tour does not look at the cluster until the follower has caught up.
+    const { cluster, time } = student.executor;
+    const oldLeader = cluster.node(student.leader);
+    await oldLeader.crash();
+    await time.runFor(2000, () => false);
+    await student.type(command);
+    await student.wait(1000);
+    expect(student.page.nextAction).toBe('skip');
+  }
+  expect(installs).toHaveLength(isInstalled ? 1 : 0);
+  expect(student.explanations[7] ?? '').toMatch(new RegExp(installs[0] ?? '^$'));
+});
 
 test('says that an even split has no majority', async () => {
   const student = await startStudent(4, 1);
@@ -110,7 +151,7 @@ test.each([1, 2])('asks the user to add nodes to a cluster of size %i', async (n
   const student = await startStudent(nodes, 1);
   expect(student.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
   await student.followTour();
-  expect(student.explanations.filter(Boolean)).toHaveLength(8);
+  expect(student.explanations.filter(Boolean)).toHaveLength(10);
 });
 
 test('waits for a third voter while an added node starts', async () => {
