@@ -35,7 +35,7 @@ export class CommandRunner {
    * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take a while,
    * `onWait` is called first. It is called again, with a reason, whenever a node reports that a `get` waits for something new.
    */
-  async run(command: string, onWait: (action: Action, reason?: string) => void): Promise<CommandOutcome> {
+  async run(command: string, onWait: (reason?: string) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
@@ -46,10 +46,10 @@ export class CommandRunner {
     if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
       if (this.#pendingCount >= PENDING_COMMANDS_MAX)
         return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
-      onWait(parsedAction);
+      onWait();
     }
     this.#pendingCount += 1;
-    const stopWatching = this.#watchRead(parsedAction, (reason) => onWait(parsedAction, reason));
+    const stopWatching = this.#watchRead(parsedAction, onWait);
     try {
       const { text, confirmedBy = 'none' } = await this.executor.perform(parsedAction);
       return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };

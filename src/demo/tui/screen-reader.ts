@@ -47,7 +47,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     lastPage = page;
   };
   const runCommand = async (command: string): Promise<void> => {
-    const outcome = await commandRunner.run(command, (_action, reason) => {
+    const outcome = await commandRunner.run(command, (reason) => {
       if (reason !== undefined) printSentence(`${command} ${reason}`);
       else if (cluster.view().time?.isRunning === false)
         printLine('Time is paused, so there is no answer until you type run.');

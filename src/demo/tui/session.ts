@@ -73,7 +73,7 @@ export class DashboardSession {
 
   /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
-    const outcome = await this.#commandRunner.run(command, (_action, reason) => {
+    const outcome = await this.#commandRunner.run(command, (reason) => {
       if (reason === undefined) return this.#showNotice(`${command} …`, 'muted');
       const text = `${command} ${reason}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'warning' });
