@@ -19,7 +19,10 @@ export const LOAD_RATES = [2, 20, 0] as const;
 
 /** The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node. */
 export const HOTKEYS: readonly KeyAction[] = [
-  defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
+  defineAction('c', 'crash', 'crash it; its disk survives', ({ node, uiState }) => [
+    // Naming the node would keep it selected. This way the selection moves on, and the next `c` crashes the next leader.
+    uiState.chosenNodeId === undefined ? 'crash leader' : `crash n${node.id}`,
+  ]),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
     const downNode = [node, ...nodes].find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
     return [`restart n${(downNode ?? node).id}`];

@@ -1,9 +1,11 @@
 /** Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code. */
+import { isDeepStrictEqual } from 'node:util';
 import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
-import type { Action } from '../../sim/script/action.ts';
+import { type Action, resolveLeader } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
+import { explainNoEffect, TIME_NO_EFFECT_REASONS } from './no-effect.ts';
 import { describeReadWait, listWaitingReads } from './queries.ts';
 import { Tour } from './tour.ts';
 
@@ -39,6 +41,7 @@ export class CommandRunner {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
+    const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
     if (parsedAction.kind === 'tour') {
       this.tour.open();
       return { action: parsedAction, response: '' };
@@ -51,8 +54,18 @@ export class CommandRunner {
     this.#pendingCount += 1;
     const stopWatching = this.#watchRead(parsedAction, onWait);
     try {
-      const { text, confirmedBy = 'none' } = await this.executor.perform(parsedAction);
-      return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
+      const { cluster, workload } = this.executor;
+      const view = cluster.view();
+      const reason = explainNoEffect(resolveLeader(parsedAction, view.leader), view, workload.rate);
+      if (reason !== undefined) return refuse(reason);
+      const result = this.executor.perform(parsedAction);
+      // A time command takes effect at once, so the views are compared before anything else can change the cluster.
+      const timeReason = parsedAction.kind === 'time' ? TIME_NO_EFFECT_REASONS[parsedAction.action] : undefined;
+      const isUnchanged = timeReason !== undefined && isDeepStrictEqual(view, cluster.view());
+      const { text, confirmedBy = 'none' } = await result;
+      return isUnchanged
+        ? refuse(timeReason)
+        : { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
     } catch (error) {
       const isOutcomeUnknown =
         parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);

@@ -112,13 +112,24 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
   const togglePage = (page: UiState['page']): KeyResult => ({
     page: uiState.page === page ? undefined : page,
   });
-  const moveSelection = (step: number): KeyResult => ({
-    chosenNodeId: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
-  });
+  const select = (id: number | undefined): KeyResult =>
+    id === uiState.chosenNodeId
+      ? createWarningResult(
+          id === undefined ? 'The selection already follows the leader.' : `n${id} is already selected.`,
+        )
+      : { chosenNodeId: id };
+  const moveSelection = (step: number): KeyResult =>
+    nodes.length === 1
+      ? createWarningResult('There is no other node.')
+      : select(nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id);
   const pageSize = Math.max(1, keyspace.rows.length);
-  const scrollTo = (position: number): KeyResult => ({
-    scrollOffset: Math.max(0, Math.min(position, keyspace.matchCount - pageSize)),
-  });
+  const scrollTo = (position: number): KeyResult => {
+    if (uiState.page !== undefined) return createWarningResult('Only the list of keys scrolls. Esc returns to it.');
+    const scrollOffset = Math.max(0, Math.min(position, keyspace.matchCount - pageSize));
+    return scrollOffset === uiState.scrollOffset
+      ? createWarningResult('There are no more keys in this direction.')
+      : { scrollOffset };
+  };
   switch (key) {
     case 'rightArrow':
     case 'downArrow':
@@ -128,7 +139,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case 'upArrow':
       return moveSelection(-1);
     case 'l':
-      return { chosenNodeId: undefined };
+      return select(undefined);
     case 'pageDown':
       return scrollTo(uiState.scrollOffset + pageSize);
     case 'pageUp':
@@ -149,7 +160,10 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case '?':
       return togglePage('help');
     case 'escape':
-      return uiState.page === undefined ? { filter: '', scrollOffset: 0, tourAction: 'leave' } : { page: undefined };
+      if (uiState.page !== undefined) return { page: undefined };
+      if (tour === undefined && uiState.filter === '' && uiState.scrollOffset === 0)
+        return createWarningResult('There is nothing to close. Press q to quit.');
+      return { filter: '', scrollOffset: 0, tourAction: 'leave' };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':
@@ -159,7 +173,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     default:
       if (!/^[1-9]$/.test(key)) return undefined;
       return nodes.some(({ id }) => id === Number(key))
-        ? { chosenNodeId: Number(key) }
+        ? select(Number(key))
         : createWarningResult(`There is no n${key}. The arrow keys select a node.`);
   }
 }

@@ -16,6 +16,8 @@ import { Timeline } from './timeline.ts';
 const PUBLISH_INTERVAL_MS = 250;
 /** After these events, a simulated run continues from an earlier moment and its later events are discarded. */
 const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
+/** The cluster may have no event for these actions. */
+const EVENTLESS_ACTION_KINDS: ReadonlySet<string> = new Set(['workload', 'reset', 'expire', 'message']);
 
 /** One run of the dashboard. It does not stop the cluster. */
 export class DashboardSession {
@@ -85,9 +87,11 @@ export class DashboardSession {
     } else if (outcome.action.kind === 'share') {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
-    } else if ((outcome.response !== '' && outcome.action.kind !== 'undo') || outcome.action.kind === 'workload') {
-      // The cluster emits its own events for faults and membership changes. Only responses and changes of the write load are
-      // added here.
+    } else if (
+      (outcome.response !== '' && outcome.action.kind !== 'undo') ||
+      EVENTLESS_ACTION_KINDS.has(outcome.action.kind)
+    ) {
+      // The cluster emits its own events for faults and membership changes. Only responses and the other actions are added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
       if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#showNotice(text, 'good');

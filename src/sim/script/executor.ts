@@ -381,8 +381,11 @@ async function applyClusterChange(change: ClusterChange, cluster: InteractiveClu
       return `n${(await cluster.replaceNode(change.node, options)).id} replaces n${change.node} as a voter`;
     case 'transfer':
       return `n${(await cluster.transferLeader(change.node, options)).id} leads`;
-    case 'snapshot':
-      return `the snapshot covers the log up to ${await cluster.node(change.node).compact()}`;
+    case 'snapshot': {
+      const previousIndex = cluster.view().nodes.find(({ id }) => id === change.node)?.status?.snapshotIndex;
+      const index = await cluster.node(change.node).compact();
+      return `${index === previousIndex ? 'nothing is new: ' : ''}the snapshot covers the log up to ${index}`;
+    }
     default:
       return unreachable(change);
   }

@@ -369,7 +369,9 @@ export class VirtualCluster implements InteractiveCluster {
 
   /** Returns the view that the user sees, which may be of the present or of the past. */
   view(): ClusterViewWithTime {
-    return this.#pastViews.shownView ?? this.#buildPresentView();
+    const view = this.#pastViews.shownView ?? this.#buildPresentView();
+    // The speed is a setting of the user, so a view of the past shows the present speed.
+    return view.time?.isPast === true ? { ...view, time: { ...view.time, speed: this.#clock.speed } } : view;
   }
 
   #buildPresentView(): ClusterViewWithTime {

@@ -73,3 +73,50 @@ test('a node that a client has removed is shown as gone, and the cluster as heal
   await removal;
   expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY.*up 2\/2.*n3 - gone/s);
 });
+
+test('c crashes one leader after another', async () => {
+  const { type, draw } = await openSession(5);
+  await type('c');
+  const { 1: secondLeader } = /leader (n\d)/.exec(await draw(SMALL_TERMINAL)) ?? [];
+  await type('c');
+  expect(await draw(SMALL_TERMINAL)).toMatch(new RegExp(`up 3/5.*${secondLeader} × down`, 's'));
+});
+
+test.each([
+  ['2c', 'c', 'n2 is already down'],
+  ['1c2cl', 'c', 'there is currently no leader'],
+  [':wipe n2\r', ':wipe n2\r', 'n2 has no data'],
+  ['1x', ':isolate n1\r', 'already isolated'],
+  ['2p', ':rejoin n2\r', 'not isolated'],
+  ['2p', 'p', 'already grouped'],
+  ['', 'h', 'no link has a fault'],
+  ['2ms', 'ms', 'already in this state'],
+  ['', 'md', 'already healthy'],
+  ['2mx:set x 1\r', 'md', 'Restart it'],
+  ['', 'm=', 'already normal'],
+  ['', 'mt', 'already the leader'],
+  ['mn', 'mn', 'nothing is new'],
+  ['', ':restart all\r', 'no node is down'],
+  [':power cut\r', ':power cut\r', 'every node is down'],
+  ['', ':load off\r', 'already 0'],
+  ['', ':stop\r', 'already paused'],
+  [']'.repeat(20), ']', 'highest speed'],
+  ['', ','.repeat(50), 'no earlier moment'],
+  ['', 'l', 'already follows'],
+  ['2', '2', 'already selected'],
+])('after %j, %j changes nothing and says why', async (earlierKeys, keys, reason) => {
+  const { session, type, draw } = await openSession(3);
+  await type(earlierKeys);
+  await type(keys, keys === 'mn' ? 500 : 0);
+  await draw(SMALL_TERMINAL);
+  expect(session.getState().uiState.notice?.text).toContain(reason);
+});
+
+test.each(['pageUp', 'pageDown', 'home', 'end', 'escape', 'rightArrow'])(
+  '%s says so if it has nothing to act on',
+  async (key) => {
+    const { session } = await openSession(1);
+    session.handleKeys([key]);
+    expect(session.getState().uiState.notice?.text).toMatch(/^There (is|are) no/);
+  },
+);

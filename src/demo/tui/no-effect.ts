@@ -1,0 +1,64 @@
+/** Explains why a command would change nothing. Scripts and the API repeat such commands silently, but a person wants to know. */
+import type { ClusterView } from '../../cluster/view.ts';
+import type { Action } from '../../sim/script/action.ts';
+import type { TimeAction } from '../../sim/time-travel/api.ts';
+import { findNode } from './queries.ts';
+
+/** The reasons why a time command has left the view as it was. A step forward always changes something. */
+export const TIME_NO_EFFECT_REASONS: Readonly<Partial<Record<TimeAction, string>>> = {
+  run: 'time is already running',
+  stop: 'time is already paused',
+  slower: 'this is the lowest speed',
+  faster: 'this is the highest speed',
+  previousTurn: 'no earlier moment is stored',
+  previousEvent: 'no earlier moment is stored',
+};
+
+/** Returns undefined if the action has an effect, or if the cluster rejects it with a reason of its own. */
+export function explainNoEffect(action: Action, view: ClusterView, loadRate: number): string | undefined {
+  const node = 'node' in action ? findNode(view, action.node) : undefined;
+  const { nodes, links } = view;
+  if (action.kind === 'crash' && node?.state === 'crashed')
+    return `n${node.id} is already down. Restart it, or select the leader with l`;
+  if (action.kind === 'restart' && node?.state === 'starting') return `n${node.id} is already starting`;
+  if (action.kind === 'wipe' && node?.state === 'crashed' && node.status === undefined)
+    return `n${node.id} has no data`;
+  if (action.kind === 'isolate' && node?.isIsolated === true) return `n${node.id} is already isolated`;
+  if (action.kind === 'rejoin' && node?.isIsolated === false)
+    return `n${node.id} is not isolated. "heal" ends other link faults`;
+  if (action.kind === 'disk' && node?.hardware.disk === action.disk)
+    return node.status?.storage === 'failed'
+      ? `n${node.id} has stopped after a failed write. Restart it`
+      : `the disk is already ${action.disk}`;
+  if (action.kind === 'clock' && node?.hardware.clock === action.clock) return `the clock is already ${action.clock}`;
+  if (action.kind === 'change' && action.change.kind === 'transfer' && action.change.node === view.leader)
+    return `n${view.leader} is already the leader`;
+  if (action.kind === 'restartAll' && nodes.every(({ state }) => state !== 'crashed')) return 'no node is down';
+  if (action.kind === 'cutPower' && nodes.every(({ state }) => state === 'crashed')) return 'every node is down';
+  if (action.kind === 'heal' && links.length === 0 && !nodes.some(({ isIsolated }) => isIsolated))
+    return 'no link has a fault';
+  if (action.kind === 'partition' && isPartitionInPlace(action, view)) return 'the nodes are already grouped like this';
+  if (action.kind === 'link' && isLinkFaultInPlace(action, view)) return 'the link is already in this state';
+  if (action.kind === 'workload' && (action.isOn ? action.rate : 0) === loadRate)
+    return `the load is already ${loadRate} writes/s`;
+  return undefined;
+}
+
+function isPartitionInPlace({ groups }: Action<'partition'>, view: ClusterView): boolean {
+  const findGroup = (id: number): number => groups.findIndex((group) => group.includes(id));
+  if (groups.flat().some((id) => findNode(view, id) === undefined)) return false;
+  return view.nodes.every((a) =>
+    view.nodes.every((b) => (a.group === b.group) === (findGroup(a.id) === findGroup(b.id))),
+  );
+}
+
+function isLinkFaultInPlace({ from, to, faults }: Action<'link'>, view: ClusterView): boolean {
+  const [sender, receiver] = [findNode(view, from), findNode(view, to)];
+  if (sender === undefined || receiver === undefined || from === to) return false;
+  const link = view.links.find((each) => each.from === from && each.to === to);
+  // A cut of an isolated node's link is a fault of its own, which outlasts the isolation.
+  if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return false;
+  return (['blocked', 'loss', 'delayMs'] as const).every(
+    (name) => Number(link?.[name] ?? 0) === Number(faults[name] ?? 0),
+  );
+}
