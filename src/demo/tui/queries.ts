@@ -21,7 +21,7 @@ export function findTerm(terms: readonly LogPosition[], index: number): number |
 /** Whether a node can store entries and follows the leader, which in turn gets its replies. This includes the leader itself. */
 export function isFollowingLeader(view: ClusterView, { id, state, status }: NodeView): boolean {
   const leader = findNode(view, view.leader)?.status;
-  if (leader === undefined || state !== 'running' || status?.storage !== 'ok') return false;
+  if (leader === undefined || state !== 'running' || status?.storage !== 'ok' || status.local.isRefused) return false;
   return status.raft.leader === view.leader && status.raft.term === view.term && !leader.local.silentPeers.includes(id);
 }
 
