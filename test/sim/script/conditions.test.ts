@@ -106,14 +106,14 @@ describe('a condition', () => {
   });
 });
 
-describe('a condition does not depend on what fits on a screen', () => {
-  /** Runs a script on three nodes, once n1 leads them. Rejects if an expectation fails. */
-  async function play(...lines: readonly string[]): Promise<void> {
-    const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
-    onTestFinished(() => cluster.stop());
-    await runScript(parseScript(['run until leader n1', 'run 100ms', ...lines].join('\n')), cluster, () => undefined);
-  }
+/** Runs a script on three nodes, once n1 leads them. Rejects if an expectation fails. */
+async function play(...lines: readonly string[]): Promise<void> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
+  onTestFinished(() => cluster.stop());
+  await runScript(parseScript(['run until leader n1', 'run 100ms', ...lines].join('\n')), cluster, () => undefined);
+}
 
+describe('a condition does not depend on what fits on a screen', () => {
   const longText = 'größe'.repeat(30);
 
   test('finds a key after many other writes', async () => {
