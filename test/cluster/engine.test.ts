@@ -84,6 +84,11 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   expect(await client.getText('key 7')).toBe('value 7');
   const hasEvent = (text: string): boolean =>
     events.some((event) => event.node === leader && event.text.includes(text));
+  // Damage is found when it is read. The call rejects if the node's thread ends before it responds.
+  await until('the node has found the damage', async () => {
+    await cluster.readKeyspace(leader, { keys: ['key 0'] }).catch(() => undefined);
+    return hasEvent('Cannot read table');
+  });
   await until('the node votes again', () => hasEvent('may vote again: the lost entries are restored'));
   expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
   expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
