@@ -13,7 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const TIMEOUT_MS = 60_000;
-const BIN = join('node_modules', 'oxide-kv', 'dist', 'bin', 'oxide-kv.js');
+const BIN = join('node_modules', 'oxide-kv', 'bin', 'oxide-kv.mjs');
 
 /**
  * CI runners have no terminal, and Node.js cannot create one. This script makes the demo treat its pipes as a terminal, so that

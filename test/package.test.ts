@@ -41,7 +41,7 @@ interface PackResult {
 }
 
 const ALLOWED_FILE =
-  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/(?:README|HANDOUT)\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|bin\/oxide-\w+\.mjs|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/(?:README|HANDOUT)\.md|src\/\w+\.(?:cjs|d\.cts))$/;
 
 /** Matches a static import of a package, and captures its name. */
 const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)?\w[\w:-]*)/gm;
@@ -199,9 +199,13 @@ describe('the published package', () => {
   });
 
   test('prints its version', () => {
-    expect(run(process.execPath, [join(packageDirectory, 'dist/bin/oxide-kv.js'), '--version'], folder).trim()).toBe(
-      manifest.version,
-    );
+    expect(
+      run(
+        process.execPath,
+        [join(packageDirectory, manifest.bin['oxide-kv'] ?? 'missing'), '--version'],
+        folder,
+      ).trim(),
+    ).toBe(manifest.version);
   });
 
   test('writes a lab skeleton that strict TypeScript compiles, and runs the lab checks on the skeleton', () => {

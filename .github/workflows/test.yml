@@ -38,7 +38,7 @@ jobs:
         with:
           node-version: '22'
           cache: npm
-      - run: node bin/setup.mjs --build
+      - run: node bin/setup.mjs
       - run: node .ci/smoke-demo.mjs
 
   gate:
