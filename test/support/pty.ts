@@ -24,6 +24,8 @@ export interface TerminalFlags {
 export interface Pty {
   /** Types each argument. An argument is text or a tmux key name: Enter, Space, Escape, or C- and a letter. */
   sendKeys(...names: readonly string[]): void;
+  /** Pastes text as a terminal does: between marks, if the program has asked for them. */
+  paste(text: string): void;
   /** Returns the text on the screen. */
   screen(): string;
   /** Returns the text on the screen together with the scrollback. */
@@ -63,6 +65,10 @@ class TmuxPty implements Pty {
 
   sendKeys(...names: readonly string[]): void {
     this.#runTmux('send-keys', '-t', 'ui', ...names);
+  }
+
+  paste(text: string): void {
+    this.#runTmux('set-buffer', text, ';', 'paste-buffer', '-p', '-t', 'ui');
   }
 
   screen(): string {
@@ -130,6 +136,10 @@ class ScriptPty implements Pty {
       // Ctrl+A sends 1, Ctrl+B sends 2, and so on. The character code of "a" is 97.
       this.#child.stdin?.write(control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96));
     }
+  }
+
+  paste(text: string): void {
+    this.#child.stdin?.write(this.#terminal.modes.bracketedPasteMode ? `\u001b[200~${text}\u001b[201~` : text);
   }
 
   screen(): string {

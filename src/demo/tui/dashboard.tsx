@@ -7,12 +7,15 @@ import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { LOAD_RATES } from './actions.ts';
 import { countKeyspaceRows, Screen } from './components/screen.tsx';
-import { splitKeys } from './keys.ts';
-import type { Size } from './layout.ts';
+import { createKeyDecoder } from './keys.ts';
+import { isTooSmall, type Size } from './layout.ts';
 import { DashboardSession } from './session.ts';
+import { createInkOutput, readTerminalSize } from './terminal.ts';
 
 const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';
+/** Ink draws at most 30 frames a second, so after this time it has drawn the frame for a new size. */
+const REDRAW_DELAY_MS = 50;
 
 export interface DashboardOptions {
   readonly cluster: InteractiveCluster;
@@ -36,6 +39,8 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
   const session = new DashboardSession(cluster, () => app.unmount());
   if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
   const app = render(<Dashboard session={session} />, {
+    stdout: createInkOutput(),
+    patchConsole: false,
     exitOnCtrlC: false,
     isScreenReaderEnabled: false,
     incrementalRendering: true,
@@ -57,20 +62,28 @@ function Dashboard({ session }: { readonly session: DashboardSession }): ReactNo
   const terminal = useTerminalSize();
   const keyRowCount = countKeyspaceRows({ dashboard, terminal });
   useEffect(() => session.setKeyspaceRowCount(keyRowCount), [session, keyRowCount]);
-  useInput((input, key) => session.handleKeys(splitKeys(input, key)));
+  const [decodeKeys] = useState(createKeyDecoder);
+  useInput((input, key) => {
+    const keys = decodeKeys(input, key, session.getState().uiState.input !== undefined);
+    // Nobody would see the effect of a hotkey in a terminal that is too small.
+    session.handleKeys(isTooSmall(terminal) ? keys.filter((each) => each === 'q' || each === 'ctrl+c') : keys);
+  });
   return <Screen dashboard={dashboard} terminal={terminal} />;
 }
 
 function useTerminalSize(): Size {
   const { stdout, write } = useStdout();
-  const [size, setSize] = useState({ width: stdout.columns, height: stdout.rows });
+  const [size, setSize] = useState(readTerminalSize);
   useEffect(() => {
-    const onResize = (): void => setSize({ width: stdout.columns, height: stdout.rows });
+    const onResize = (): void => setSize(readTerminalSize());
     stdout.on('resize', onResize);
     return () => void stdout.off('resize', onResize);
   }, [stdout]);
   // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink redraw every
   // line.
-  useEffect(() => write(ERASE_SCREEN + CURSOR_HOME), [size, write]);
+  useEffect(() => {
+    const timer = setTimeout(() => write(ERASE_SCREEN + CURSOR_HOME), REDRAW_DELAY_MS);
+    return () => clearTimeout(timer);
+  }, [size, write]);
   return size;
 }

@@ -1,5 +1,5 @@
 /**
- * Handles the keyboard with pure functions. Each takes a key and the current UI state, and returns the changes to that state and
+ * Decodes the keyboard, and handles it with pure functions. Each takes a key and the current UI state, and returns the changes to that state and
  * the commands to run.
  */
 import type { Key as InkKey } from 'ink';
@@ -28,6 +28,29 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
   '\u0003': 'ctrl+c',
   '\u0015': 'ctrl+u',
 };
+/** A terminal sends these marks around pasted text. Ink removes the ESC before each. */
+const [PASTE_START, PASTE_END] = ['[200~', '[201~'];
+/** A key that begins with this prefix carries pasted text. */
+const PASTED = 'paste:';
+
+/** Returns a function like {@link splitKeys} that also recognizes pasted text, which may arrive in any number of pieces. */
+export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTyping: boolean) => readonly string[] {
+  let isPasting = false;
+  let partialMark = '';
+  return (input, key, isTyping) => {
+    const mark = isPasting ? PASTE_END : PASTE_START;
+    const text = partialMark + input;
+    const hasMark = text.startsWith(mark) || input === mark;
+    partialMark = !hasMark && mark.startsWith(text) ? text : '';
+    if (hasMark) isPasting = !isPasting;
+    const rest = hasMark ? text.slice(text.indexOf(mark) + mark.length) : input;
+    if (isPasting && key.ctrl !== true) return partialMark === '' ? [PASTED + (hasMark ? rest : text)] : [];
+    // Some terminals send no marks, but nobody presses hotkeys so fast that several words arrive at once.
+    if (!isTyping && /^[^:/]*\w \w/.test(rest)) return [PASTED + rest];
+    // Ink passes on the control sequences that it does not know, such as a terminal's reports.
+    return /^\[(?:[0-?]+[@-~]|[0-?]{2,}|[IO])$/.test(rest) ? [] : splitKeys(rest, key);
+  };
+}
 
 /**
  * Splits the input from Ink's `useInput` into characters and key names. Ink reports fast typing and pasted text in one call.
@@ -55,6 +78,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
   if (uiState.input !== undefined) return editInput(key, uiState.input);
+  if (key.startsWith(PASTED))
+    return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
@@ -76,7 +101,9 @@ export function editInput(key: string, { kind, text }: NonNullable<UiState['inpu
     case 'ctrl+u':
       return setText('');
     default:
-      return /^\P{Cc}$/u.test(key) && text.length < INPUT_CHARACTERS_MAX ? setText(text + key) : {};
+      if (!key.startsWith(PASTED) && !/^\P{Cc}$/u.test(key)) return {};
+      // A pasted line break becomes a space, so that it does not run the command.
+      return setText((text + key.replace(PASTED, '').replaceAll(/\p{Cc}+/gu, ' ')).slice(0, INPUT_CHARACTERS_MAX));
   }
 }
 

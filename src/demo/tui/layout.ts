@@ -6,6 +6,9 @@ export interface Size {
   readonly height: number;
 }
 
+/** The smallest terminal that can show the dashboard. */
+export const SIZE_MIN: Size = { width: 80, height: 24 };
+
 /** The rows that a panel needs for its border and its column headers. */
 export const PANEL_CHROME_ROWS = 3;
 export const CARD_ROWS = 7;
@@ -29,6 +32,10 @@ export interface Layout {
   readonly lowerPanelHeight: number;
   /** Whether throughput has a panel. Otherwise the header shows it. */
   readonly hasChart: boolean;
+}
+
+export function isTooSmall({ width, height }: Size): boolean {
+  return width < SIZE_MIN.width || height < SIZE_MIN.height;
 }
 
 /** Plans the area between the header and the footer. */

@@ -3,16 +3,19 @@
  * keys. This file handles what Ink does not, namely the alternate screen, job control, and a terminal that disappears.
  */
 import { isatty } from 'node:tty';
+import { type Size, SIZE_MIN } from './layout.ts';
+import { FILLER } from './text.ts';
 
-/** Switches to the alternate screen, clears it, and hides the cursor. */
-const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l';
-/** Resets the colours, ends a synchronized update, shows the cursor, and returns to the shell's screen. */
-const LEAVE_SEQUENCE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?1049l';
+/** Switches to the alternate screen, clears it, hides the cursor, turns line wrapping off, and asks for marks around pastes. */
+const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l\u001b[?7l\u001b[?2004h';
+/** Resets the colours, ends a synchronized update, undoes those modes, and returns to the shell's screen. */
+const LEAVE_SEQUENCE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?7h\u001b[?2004l\u001b[?1049l';
 const CTRL_Z = '\u001a';
 
 /** The exit code after an uncaught exception (EX_SOFTWARE of sysexits.h). */
 const EXIT_INTERNAL = 70;
 const HANG_UP_CHECK_MS = 500;
+const HELD_CHARACTERS_MAX = 65_536;
 
 /**
  * Ink reads these environment variables when it is loaded. If `CI` or `CONTINUOUS_INTEGRATION` is set, Ink draws only its last
@@ -27,7 +30,7 @@ const INK_ENVIRONMENT_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
  * An uncaught exception is printed on the restored terminal, and ends the process with exit code 70.
  *
  * @example
- * await withAlternateScreen('Starting…', async () => console.log('This is erased afterwards'));
+ * await withAlternateScreen('Starting…', async () => process.stdout.write('This is erased afterwards'));
  */
 export async function withAlternateScreen<T>(placeholder: string, run: () => Promise<T>): Promise<T> {
   for (const name of INK_ENVIRONMENT_VARIABLES) Reflect.deleteProperty(process.env, name);
@@ -39,6 +42,24 @@ export async function withAlternateScreen<T>(placeholder: string, run: () => Pro
   } finally {
     screen.close();
   }
+}
+
+/** Returns standard output as Ink must see it. */
+export function createInkOutput(): NodeJS.WriteStream {
+  const overrides: Readonly<Record<string | symbol, () => unknown>> = {
+    // Ink erases the scrollback whenever its last frame was as tall as the terminal, which happens when a window shrinks.
+    rows: () => Infinity,
+    columns: () => readTerminalSize().width,
+    write: () => (text: string, done?: () => void) => process.stdout.write(text.replaceAll(FILLER, ''), done),
+  };
+  return new Proxy(process.stdout, {
+    get: (stdout, name): unknown => overrides[name]?.() ?? Reflect.get(stdout, name),
+  });
+}
+
+/** Returns the size of the terminal. A serial console reports 0, which means that the size is unknown. */
+export function readTerminalSize(): Size {
+  return { width: process.stdout.columns || SIZE_MIN.width, height: process.stdout.rows || SIZE_MIN.height };
 }
 
 /**
@@ -62,7 +83,7 @@ class AlternateScreen {
   readonly #cleanups: (() => void)[] = [];
 
   constructor() {
-    const { stdin, stdout } = process;
+    const { stdin, stdout, stderr } = process;
     // Once the terminal is gone, every read and every change of mode fails, even after `close`. These errors are ignored, because
     // `watchHangUp` reports the hang-up.
     stdin.on('error', () => undefined);
@@ -78,16 +99,28 @@ class AlternateScreen {
       stdin.pause();
       // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.
       this.#listen(stdin, 'data', (keys: unknown) => {
-        if (String(keys).includes(CTRL_Z)) this.#suspend(0);
+        if (String(keys).endsWith(CTRL_Z)) this.#suspend(0);
       });
     }
     stdout.write(ENTER_SEQUENCE);
+    // Warnings and other stray output would garble the frame and vanish with it, so they are printed after `close`.
+    const original = { write: stderr.write.bind(stderr), console };
+    globalThis.console = new console.Console(stderr);
+    let heldText = '';
+    stderr.write = (chunk): boolean => {
+      heldText = (heldText + Buffer.from(chunk).toString()).slice(-HELD_CHARACTERS_MAX);
+      return true;
+    };
+    this.#cleanups.push(() => {
+      [stderr.write, globalThis.console] = [original.write, original.console];
+      stderr.write(heldText);
+    });
   }
 
   /** Restores the terminal, and removes all listeners. */
   close(): void {
-    for (const cleanup of this.#cleanups.splice(0)) cleanup();
     this.#restoreTerminal();
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
 
   #restoreTerminal(): void {
@@ -101,8 +134,9 @@ class AlternateScreen {
     // (SIGTTOU), so it does not draw over the shell.
     process.stdin.setRawMode(!isRaw).setRawMode(isRaw);
     process.stdout.write(sequence);
-    // A resize event makes Ink redraw the whole frame. The size may also really have changed.
+    // A resize event makes Ink redraw the whole frame. The signal makes Node.js read the size, which may have changed.
     process.stdout.emit('resize');
+    process.kill(process.pid, 'SIGWINCH');
   }
 
   readonly #onStopSignal = (): void => this.#suspend(process.pid);

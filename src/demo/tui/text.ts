@@ -6,21 +6,23 @@ import { sanitize } from '../../lib/text.ts';
 
 /** Longer texts are truncated, since they would not fit on the screen. */
 const CHARACTERS_MAX = 256;
+/** This private-use character takes a cell in Ink's layout, and is removed before a frame reaches the terminal. */
+export const FILLER = '\ue000';
 
 /** These characters are two cells wide in every terminal: Han, kana, Hangul syllables, Yi and full-width forms. */
 const WIDE_RANGES =
   '\\u3001-\\u3029\\u3030-\\u303e\\u3041-\\u3096\\u309b-\\u30ff\\u3105-\\u312f\\u3131-\\u3163\\u3165-\\u318e' +
   '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
 /**
- * These characters are one cell wide: all other letters and digits, punctuation, arrows, operators, and the symbols that
+ * These characters are one cell wide: all other letters, vowel signs and digits, punctuation, arrows, operators, and the symbols that
  * `sanitize` inserts.
  */
 const NARROW_RANGES =
-  '\\p{L}\\p{Nd}\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
+  '\\p{L}\\p{Mc}\\p{Nd}[\\p{P}&&[\\u0370-\\u1cff]]\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
   '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';
 /** Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts. */
 const AMBIGUOUS_WIDTH_PATTERN = new RegExp(
-  `[^${WIDE_RANGES}[[${NARROW_RANGES}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}]|\\p{VS}|(?:(?<![\\p{L}\\p{Mn}])|(?<=\\p{Mn}{4}))\\p{Mn}`,
+  `[^${WIDE_RANGES}[[${NARROW_RANGES}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}\\u200c\\u200d]|(?<![\\p{L}\\p{M}])[\\p{M}\\u200c\\u200d]|\\p{VS}|(?<=\\p{Mn}{4})\\p{Mn}`,
   'gv',
 );
 const WIDE_CHARACTER = new RegExp(`[${WIDE_RANGES}]`, 'v');
@@ -36,11 +38,18 @@ const graphemeSegmenter = new Intl.Segmenter();
 export function makePrintable(text: string): string {
   const truncatedText = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
   if (ASCII.test(truncatedText)) return truncatedText;
-  const safeText = sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
-  // Ink counts a grapheme as one cell, but a terminal uses one cell for each letter in the grapheme. All letters after the first are
-  // therefore shown as code points.
-  return Array.from(graphemeSegmenter.segment(safeText), ({ segment }) =>
-    segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),
+  return sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
+}
+
+/**
+ * A terminal gives a cell to each letter of a grapheme such as स्ते, but Ink counts only the first letter. This function adds a
+ * {@link FILLER} for each cell that Ink would miss.
+ */
+export function addFillers(text: string): string {
+  if (!/[\u0600-\u1cff\ua800-\uabff\u{11000}-\u{11fff}]/u.test(text)) return text;
+  return Array.from(
+    graphemeSegmenter.segment(text),
+    ({ segment }) => segment + FILLER.repeat(measureWidth(segment.replaceAll(/^.|[\p{M}\uff9e\uff9f]/gu, ''))),
   ).join('');
 }
 
@@ -52,7 +61,7 @@ function formatCodePoint(character: string): string {
 export function measureWidth(text: string): number {
   if (ASCII.test(text)) return text.length;
   let cells = 0;
-  for (const character of text) cells += WIDE_CHARACTER.test(character) ? 2 : /\p{Mn}/u.test(character) ? 0 : 1;
+  for (const character of text) cells += WIDE_CHARACTER.test(character) ? 2 : /[\p{Mn}\p{Cf}]/u.test(character) ? 0 : 1;
   return cells;
 }
 

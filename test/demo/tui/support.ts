@@ -7,6 +7,7 @@ import { countKeyspaceRows, Screen } from '../../../src/demo/tui/components/scre
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import type { Size } from '../../../src/demo/tui/layout.ts';
 import { DashboardSession } from '../../../src/demo/tui/session.ts';
+import { FILLER } from '../../../src/demo/tui/text.ts';
 import type { DashboardState } from '../../../src/demo/tui/dashboard-state.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
@@ -15,7 +16,7 @@ export const LARGE_TERMINAL: Size = { width: 120, height: 40 };
 
 export function drawScreen(dashboard: DashboardState, terminal: Size): string {
   const screen = createElement(Screen, { dashboard, terminal });
-  return stripVTControlCharacters(renderToString(screen, { columns: terminal.width }));
+  return stripVTControlCharacters(renderToString(screen, { columns: terminal.width })).replaceAll(FILLER, '');
 }
 
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */

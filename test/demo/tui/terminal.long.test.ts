@@ -15,12 +15,16 @@ const POLL_OPTIONS = { timeout: 20_000, interval: 100 };
 let pty: Pty;
 let folder = '';
 
-/** This script is preloaded into the demo. It writes the process id and the exit code to files, and throws on SIGUSR2. */
+/**
+ * This script is preloaded into the demo. It writes the process id and the exit code to files, prints on SIGURG, and throws on
+ * SIGUSR2.
+ */
 const PRELOAD_SCRIPT = `
   const { writeFileSync } = require('node:fs');
   if (require('node:worker_threads').isMainThread) {
     writeFileSync(__dirname + '/pid', String(process.pid));
     process.on('exit', (code) => writeFileSync(__dirname + '/code', String(code)));
+    process.on('SIGURG', () => { console.log('stray line'); process.stderr.write('stray warning\\n'); });
     process.on('SIGUSR2', () => { throw new Error('thrown on request'); });
   }`;
 
@@ -121,6 +125,64 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
   pty.sendKeys('q');
   await expectCleanExit(0);
   await expectTerminalRestored();
+});
+
+test('resizing redraws the dashboard and keeps the scrollback, and a terminal that is too small ignores hotkeys', async () => {
+  await startDashboard('', 'seq 1001 1100;');
+  for (const [columns, rows] of [
+    [120, 39],
+    [100, 25],
+    [80, 24],
+  ] as const) {
+    pty.resize(columns, rows);
+    await waitForScreen(new RegExp(`^.*Oxide-KV.*\\n(?:.*\\n){${rows - 3}}.*quit.*\\s*$`, 'i'));
+  }
+  pty.resize(52, 14);
+  await waitForScreen(/^The dashboard needs 80×24[^│]*$/);
+  pty.sendKeys('c');
+  // The demo reads its input in order, so it has seen the `c` once it has obeyed Ctrl-Z.
+  pty.sendKeys('C-z');
+  await waitForScreen(/Stopped/);
+  pty.resize(120, 40);
+  pty.sendKeys('fg', 'Enter');
+  await waitForScreen(/★ LEADER[^]*quit/);
+  expect(pty.screen()).not.toMatch(/crashe[sd]/);
+  pty.sendKeys('q');
+  await expectCleanExit(0);
+  await expect.poll(() => pty.history()).toContain('1001\n1002');
+});
+
+test('a terminal of unknown size gets a dashboard of 80×24', async () => {
+  await startDashboard('', 'stty rows 0 cols 0;');
+  await waitForScreen(/^(?:.{0,79}\n){22}.*quit.*\s*$/);
+  pty.sendKeys('q');
+  await expectCleanExit(0);
+});
+
+test('pasted text is not taken for hotkeys, and a command can be pasted into the prompt', async () => {
+  await startDashboard();
+  pty.paste('cq');
+  await waitForScreen(/Pasted text is ignored/);
+  pty.sendKeys(':');
+  pty.paste('set word\nनमस्ते');
+  await waitForScreen(/: set word नमस्ते█/);
+  pty.sendKeys('Enter');
+  await waitForScreen(/│.*word +नमस्ते /);
+  expect(pty.screen()).not.toMatch(/crashe[sd]|\ue000/);
+  pty.sendKeys('q');
+  await expectCleanExit(0);
+});
+
+test('stray output stays off the dashboard, and is printed afterwards', async () => {
+  await startDashboard();
+  signalDemo('SIGURG');
+  pty.sendKeys('#');
+  await waitForScreen(/Unknown key/);
+  expect(pty.screen()).not.toContain('stray');
+  pty.sendKeys('q');
+  await expectCleanExit(0);
+  await expectTerminalRestored();
+  expect(pty.screen()).toContain('stray line\nstray warning');
 });
 
 // Under `setsid`, the demo receives no SIGHUP, so it has to notice by itself that the terminal is gone.

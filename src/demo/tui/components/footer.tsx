@@ -66,7 +66,7 @@ function drawPrompt({ kind, text }: NonNullable<UiState['input']>, width: number
   const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
   let visibleText = makePrintable(text.slice(-width));
-  while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{Mn}*/su, '');
+  while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{M}*/su, '');
   return (
     <SpaceBetween>
       <Span>

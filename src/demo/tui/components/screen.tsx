@@ -1,7 +1,7 @@
 /** The whole screen, as a function of the dashboard state and the size of the terminal. */
 import { Box, Text } from 'ink';
 import type { ReactNode } from 'react';
-import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size } from '../layout.ts';
+import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size, isTooSmall } from '../layout.ts';
 import type { DashboardState } from '../dashboard-state.ts';
 import { Details } from './details.tsx';
 import { Events } from './events.tsx';
@@ -28,7 +28,7 @@ type BodyProps = FixedSizeProps & { readonly layout: Layout };
 
 /** Returns the area between the header and the tour or the footer, and its layout. */
 function planBody({ dashboard, terminal }: ScreenProps): BodyProps & { readonly tourRows: number } {
-  // The last row and the last column stay empty. If a frame fills the whole height, Ink clears the terminal before drawing it.
+  // The last row and the last column stay empty. Ink ends a frame with a line break, which would scroll a full screen.
   // Ink also ends each line with "erase to the end of the line", which would erase a character in the last column.
   const width = terminal.width - 1;
   const rows = terminal.height - 1 - HEADER_ROWS - countFooterRows({ dashboard, width });
@@ -44,7 +44,7 @@ export function countKeyspaceRows(props: ScreenProps): number {
 }
 
 export function Screen({ dashboard, terminal }: ScreenProps): ReactNode {
-  if (terminal.width < 80 || terminal.height < 24)
+  if (isTooSmall(terminal))
     return <Text>The dashboard needs 80×24 cells. Enlarge this terminal, or press q to quit.</Text>;
   const { tourRows, ...body } = planBody({ dashboard, terminal });
   const { width, height, layout } = body;

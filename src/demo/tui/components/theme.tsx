@@ -3,10 +3,11 @@
  * it, so nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
  */
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
-import type { ReactNode } from 'react';
+import { Children, type ReactNode } from 'react';
 import type { Tone } from '../event-text.ts';
 import type { Size } from '../layout.ts';
 import type { NodeSummary, DashboardState } from '../dashboard-state.ts';
+import { addFillers } from '../text.ts';
 
 /** The props of a component that is given a width and chooses its own height. */
 export type FixedWidthProps = Readonly<{ dashboard: DashboardState; width: number }>;
@@ -42,9 +43,10 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
 type SpanProps = TextProps & { readonly tone?: Tone };
 
 /** Draws text in the colour of a tone. Unless it is nested in other text, it takes one line and never wraps. */
-export function Span({ tone = 'plain', ...props }: SpanProps): ReactNode {
+export function Span({ tone = 'plain', children, ...props }: SpanProps): ReactNode {
   const color = TONE_COLORS[tone];
-  return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} />;
+  const content = Children.map(children, (child) => (typeof child === 'string' ? addFillers(child) : child));
+  return <Text wrap="truncate" {...(color === undefined ? {} : { color })} {...props} children={content} />;
 }
 
 /** Text of minor importance, such as a label. */
