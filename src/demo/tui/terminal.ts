@@ -2,6 +2,7 @@
  * Hands the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and reads the
  * keys. This file handles what Ink does not, namely the alternate screen, job control, and a terminal that disappears.
  */
+import { Console } from 'node:console';
 import { isatty } from 'node:tty';
 import { type Size, SIZE_MIN } from './layout.ts';
 import { FILLER } from './text.ts';
@@ -105,14 +106,15 @@ class AlternateScreen {
     stdout.write(ENTER_SEQUENCE);
     // Warnings and other stray output would garble the frame and vanish with it, so they are printed after `close`.
     const original = { write: stderr.write.bind(stderr), console };
-    globalThis.console = new console.Console(stderr);
+    globalThis.console = new Console(stderr);
     let heldText = '';
     stderr.write = (chunk): boolean => {
       heldText = (heldText + Buffer.from(chunk).toString()).slice(-HELD_CHARACTERS_MAX);
       return true;
     };
     this.#cleanups.push(() => {
-      [stderr.write, globalThis.console] = [original.write, original.console];
+      stderr.write = original.write;
+      globalThis.console = original.console;
       stderr.write(heldText);
     });
   }
