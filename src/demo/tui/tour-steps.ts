@@ -318,7 +318,9 @@ function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
   const preconditionPrompt = findUnhealthyClusterPrompt(input, follower?.status === undefined ? [] : [follower]);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
   if (follower?.status === undefined) {
-    const { id } = at(listFollowers(view), 0);
+    // For a minute, a leader keeps the entries that a follower needs after installing a snapshot, so prefer another follower.
+    const followers = listFollowers(view);
+    const { id } = followers.find(({ status }) => status?.raft.first === 1) ?? at(followers, 0);
     return createNodePrompt(`Crash a follower, n${id}, so that it falls behind.`, `crash n${id}`, id, 'c');
   }
   const { id, first, applied } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
@@ -338,7 +340,9 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   const node = findNode(input.view, id);
   if (statusBefore === undefined || (node?.state !== 'starting' && node?.state !== 'running')) return undefined;
   const lastIndex = statusBefore.raft.last.index;
-  if (node.status === undefined || node.status.raft.last.index <= lastIndex)
+  // The follower may have stored a few more entries after its last report, so a longer log alone does not mean it has caught up.
+  const compactedIndex = defined(findLeader(previousView), 'the leader of a healthy cluster').raft.first - 1;
+  if (node.status === undefined || node.status.raft.last.index < compactedIndex)
     return findFaultPrompt(input) ?? { text: `Waiting for n${id} to catch up.` };
   // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's log.
   const { first } = node.status.raft;
@@ -346,7 +350,7 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   return {
     pages: [
       'A log cannot grow forever. Each node saves its state machine as a snapshot from time to time, and discards the entries that the ' +
-        `snapshot covers (§7). The log of n${id} ended at index ${lastIndex}, and the leader no longer had entry ${lastIndex + 1}.`,
+        `snapshot covers (§7). n${id} was last seen at index ${lastIndex}, but the leader had discarded its log up to ${compactedIndex}.`,
       `So the leader sent its snapshot in an InstallSnapshot request. n${id} replaced its state machine with it, and now has ` +
         `everything up to index ${first - 1} without having seen the entries that it missed. AppendEntries continues from there (§7).`,
     ],
