@@ -46,7 +46,8 @@ export function makePrintable(text: string): string {
  * {@link FILLER} for each cell that Ink would miss.
  */
 export function addFillers(text: string): string {
-  if (!/[\u{600}-\u{1cff}\u{a800}-\u{abff}\u{11000}-\u{11fff}]/u.test(text)) return text;
+  // Only text with a letter of a script without case can have such a grapheme.
+  if (!/\p{Lo}/u.test(text)) return text;
   return Array.from(
     graphemeSegmenter.segment(text),
     ({ segment }) => segment + FILLER.repeat(measureWidth(segment.replaceAll(/^.|[\p{M}\uff9e\uff9f]/gu, ''))),
