@@ -111,6 +111,31 @@ test.each([true, false])('explains InstallSnapshot only if a snapshot was instal
   expect(student.explanations[7] ?? '').toMatch(new RegExp(installs[0] ?? '^$'));
 });
 
+test('waits for the snapshot of a follower that stored entries after its last report', async () => {
+  const student = await startStudent(3, 1, 'load 20');
+  const { cluster } = student.executor;
+  while (student.stepIndex < 7) student.tour.turnPage();
+  await student.wait(500);
+  const earlierNodes = cluster.view().nodes;
+  await student.wait(500);
+  const readView = cluster.view.bind(cluster);
+  vi.spyOn(cluster, 'view').mockImplementation(() => {
+    const view = readView();
+    const nodes = view.nodes.map((node, i) =>
+      node.state === 'crashed' ? { ...node, status: at(earlierNodes, i).status } : node,
+    );
+    return { ...view, nodes };
+  });
+  await student.followPage();
+  await student.wait(500);
+  while (student.page.command?.startsWith('restart') !== true) await student.followPage();
+  const { command } = student.page;
+  await student.executor.begin({ kind: 'restart', node: Number(command.at(-1)) });
+  for (let step = 0; step < 2000 && student.page.text.startsWith('Waiting'); step++)
+    await student.executor.time.runFor(1, () => false);
+  expect(student.page.text).toContain('A log cannot grow forever');
+});
+
 test('says that an even split has no majority', async () => {
   const student = await startStudent(4, 1);
   await student.followTour(4);
