@@ -192,7 +192,7 @@ describe('TimeTravel', () => {
     const [response]: unknown[] = await dataEvent;
     expect(String(response)).toContain('"ok"');
     socket.destroy();
-    expect(await user.run('get color')).toEqual({ text: 'blue' });
+    expect(await user.run('get color')).toEqual({ text: 'blue', confirmedBy: 'index' });
   });
 
   test('undo restores the workload rate, the set of nodes and the client history', async () => {
