@@ -1,6 +1,5 @@
 /** Derives the members, the leader and the quorum of a cluster from the statuses of its nodes. */
-import { getMemberRole } from '../net/protocol.ts';
-import { listMembers } from '../raft/membership.ts';
+import { listMembers, getMemberRole } from '../raft/membership.ts';
 import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 

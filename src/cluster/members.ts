@@ -5,8 +5,8 @@
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
-import type { MemberRole, NodeStatus } from '../net/protocol.ts';
-import type { MemberChange } from '../raft/membership.ts';
+import type { NodeStatus } from '../net/protocol.ts';
+import type { MemberChange, MemberRole } from '../raft/membership.ts';
 import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
 import type { LogAction } from './network-faults.ts';
 

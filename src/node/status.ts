@@ -3,16 +3,10 @@ import { decodeUtf8Lossy, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import {
-  type ElectionTimer,
-  type LogEntrySummary,
-  type MemberStatus,
-  type NodeStatus,
-  getMemberRole,
-} from '../net/protocol.ts';
+import type { ElectionTimer, LogEntrySummary, MemberStatus, NodeStatus } from '../net/protocol.ts';
 import { resolveRaftConfig } from '../raft/config.ts';
 import type { Entry } from '../raft/entry.ts';
-import { decodeConfig, describeConfig, isVoter, listMembers } from '../raft/membership.ts';
+import { decodeConfig, describeConfig, getMemberRole, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';

@@ -76,6 +76,21 @@ export function isJoint(config: Config): boolean {
   return config.outgoing.length > 0;
 }
 
+/**
+ * A `learner` receives the log but does not vote. A `promoting` member is a learner that becomes a voter once it has caught up.
+ * During joint consensus, a `joining` member votes only in the new configuration, and a `leaving` member only in the old one.
+ */
+export type MemberRole = 'voter' | 'learner' | 'promoting' | 'joining' | 'leaving';
+
+/** Returns the role of a node that is a member of `config`. */
+export function getMemberRole(config: Config, id: NodeId): MemberRole {
+  const isInNewConfig = config.voters.includes(id);
+  const isInOldConfig = config.outgoing.includes(id);
+  if (!isInNewConfig && !isInOldConfig) return config.promoting.includes(id) ? 'promoting' : 'learner';
+  if (!isJoint(config) || isInNewConfig === isInOldConfig) return 'voter';
+  return isInNewConfig ? 'joining' : 'leaving';
+}
+
 /** Returns all nodes that receive the log, sorted. */
 export function listMembers(config: Config): readonly NodeId[] {
   return sortIds([...config.voters, ...config.outgoing, ...config.learners]);

@@ -1,7 +1,6 @@
 /** Reads the state of each server of a traced run. A state or log that has not changed keeps its object identity. */
 import type { Node } from '../../node/node.ts';
-import { getMemberRole } from '../../net/protocol.ts';
-import { type Config, listMembers } from '../../raft/membership.ts';
+import { type Config, listMembers, getMemberRole } from '../../raft/membership.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
