@@ -101,7 +101,9 @@ function* compareHeader(
     yield compare('members', 'the quorum', header.quorum, Math.floor(committed.voters.length / 2) + 1);
   const isFollowing = (id: number): boolean => {
     const status = getStatus(id);
-    return status?.storage === 'ok' && status.raft.leader === leader?.id && status.raft.term === leader.raft.term;
+    if (status?.storage !== 'ok' || status.raft.leader !== leader?.id) return false;
+    // A refused node knows the leader and its term, too. Only its log shows that it takes no part in replication.
+    return status.raft.term === leader.raft.term && status.raft.last.index >= leader.raft.commit;
   };
   const strayVoters = committed.voters.filter((id) => !isFollowing(id));
   if (header.health === 'HEALTHY')
