@@ -113,10 +113,10 @@ export const RAFT_CONFIG: RaftConfig = {
 /**
  * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The election
  * timeout is the only hint at how slow the network is. A timeout below the default does not shorten the wait, because the
- * response also depends on disks.
+ * response also depends on disks. The wait is at most half of the 10 s after which requests and idle transfers are given up.
  */
 export function computeResendMs({ electionMs = 0 }: Partial<RaftConfig> = {}): number {
-  return 2 * Math.max(electionMs, RAFT_CONFIG.electionMs);
+  return Math.min(2 * Math.max(electionMs, RAFT_CONFIG.electionMs), 5000);
 }
 
 /** Fills in the defaults for the settings that are not overridden. */
