@@ -10,7 +10,7 @@ import { countKeyspaceRows, Screen } from './components/screen.tsx';
 import { createKeyDecoder } from './keys.ts';
 import { isTooSmall, type Size } from './layout.ts';
 import { DashboardSession } from './session.ts';
-import { createInkOutput, readTerminalSize } from './terminal.ts';
+import { createInkInput, createInkOutput, readTerminalSize } from './terminal.ts';
 
 const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';
@@ -39,6 +39,7 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
   const session = new DashboardSession(cluster, () => app.unmount());
   if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
   const app = render(<Dashboard session={session} />, {
+    stdin: createInkInput(process.stdin),
     stdout: createInkOutput(),
     patchConsole: false,
     exitOnCtrlC: false,

@@ -66,7 +66,8 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
   const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
-  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key.
+  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, no fault is injected.
+  if (key.meta === true && HOTKEYS.some((hotkey) => hotkey.key === input)) return [`alt+${input}`];
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
 

@@ -58,6 +58,22 @@ export function createInkOutput(): NodeJS.WriteStream {
   });
 }
 
+/** Returns `stdin` without the OSC, DCS and APC strings in which a terminal answers queries. Ink would report them as keys. */
+export function createInkInput(stdin: NodeJS.ReadStream): NodeJS.ReadStream {
+  // oxlint-disable-next-line no-control-regex -- the replies are delimited by control characters
+  const replyPattern = /\u001b[\]P_](?:[\d>!G]\P{Cc}*)?(?:(\u001b?)$|\u0007|\u001b\\|)/gu;
+  let unfinishedReply = '';
+  const read = (size?: number): string | null => {
+    const chunk: unknown = stdin.read(size);
+    if (typeof chunk !== 'string') return null;
+    const text = unfinishedReply + chunk;
+    const [reply = '', cutEnd] = [...text.matchAll(replyPattern)].at(-1) ?? [];
+    unfinishedReply = cutEnd === undefined ? '' : reply.slice(0, 3) + cutEnd;
+    return text.replaceAll(replyPattern, '');
+  };
+  return new Proxy(stdin, { get: (_, name): unknown => (name === 'read' ? read : Reflect.get(stdin, name)) });
+}
+
 /** Returns the size of the terminal. A serial console reports 0, which means that the size is unknown. */
 export function readTerminalSize(): Size {
   return { width: process.stdout.columns || SIZE_MIN.width, height: process.stdout.rows || SIZE_MIN.height };

@@ -140,7 +140,7 @@ describe('key presses', () => {
     expect(frame).toMatch(/n2 × down.*crashed.*\n.*n3.*frozen.*\n.*n4.*isolated/);
     await type('r3z4x', 6000);
     expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY.*› a +1 /s);
-    expect(splitKeys('c', { meta: true })).toEqual(['escape', 'c']);
+    expect(splitKeys('m', { meta: true })).toEqual(['escape', 'm']);
   });
 
   test.each([

@@ -1,6 +1,7 @@
 /** Tests how input becomes keys. The pieces are those that Ink reports: it removes each ESC, and begins a new piece there. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { createKeyDecoder, editInput } from '../../../src/demo/tui/keys.ts';
+import { createInkInput } from '../../../src/demo/tui/terminal.ts';
 
 function decode(pieces: readonly string[], isTyping = false): readonly string[] {
   const decodePiece = createKeyDecoder();
@@ -39,4 +40,35 @@ test('a paste into the prompt is one line of bounded length, and runs nothing', 
   const prompt = { kind: 'command', text: 'set ' } as const;
   expect(editInput('paste:a\r\nb\r', prompt)).toEqual({ input: { kind: 'command', text: 'set a b ' } });
   expect(editInput(`paste:${'q'.repeat(100_000)}`, prompt).input?.text).toHaveLength(4096);
+});
+
+test('Alt with a hotkey injects no fault', () => {
+  expect(createKeyDecoder()('c', { meta: true }, false)).toEqual(['alt+c']);
+});
+
+/** Returns what Ink reads if the terminal sends these chunks. */
+function readChunks(chunks: readonly string[]): string {
+  const read = vi.spyOn(process.stdin, 'read');
+  const input = createInkInput(process.stdin);
+  const texts = chunks.map((chunk) => {
+    read.mockReturnValueOnce(chunk);
+    return String(input.read());
+  });
+  read.mockRestore();
+  return texts.join('');
+}
+
+test.each([
+  '\u001b]11;rgb:1c1c/1c1c/1c1c\u0007',
+  '\u001b]52;c;cXo=\u001b\\',
+  '\u001bP>|xterm(390)\u001b\\',
+  '\u001b_Gi=1;OK\u001b\\',
+])('the reply %j presses no key, wherever it is cut after its introducer', (reply) => {
+  for (let cut = 2; cut <= reply.length; cut++)
+    expect(readChunks([`1${reply.slice(0, cut)}`, `${reply.slice(cut)}z`])).toBe('1z');
+});
+
+test('keys work after something that only began like a reply', () => {
+  expect(readChunks(['\u001b]', 'q', ']', '\u001b[A'])).toBe('q]\u001b[A');
+  expect(readChunks(['\u001b]11;rg', '\u0003', 'q'])).toBe('\u0003q');
 });
