@@ -90,13 +90,19 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'begin':
       return createUserActionText(text);
     case 'notice':
-      return level <= 1 ? createPlainText(text) : undefined;
+      // Both nodes report a refusal, and one line is enough.
+      return level <= 1 && event.kind !== 'rejectedByPeer' ? createPlainText(adaptRemedy(text)) : undefined;
     case 'term':
     case 'commit':
       return undefined;
     default:
       return unreachable(detail);
   }
+}
+
+/** A refusal names the commands that replace a node in its own process. The demo has one command for that. */
+export function adaptRemedy(text: string): string {
+  return text.replace(/remove (n\d+) and add it again, with ".*"/, `use the demo's command "replace $1"`);
 }
 
 function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | undefined {

@@ -3,6 +3,7 @@ import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../../cluster/event-stream.ts';
 import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
+import { adaptRemedy } from './event-text.ts';
 
 /** At most this many lines are queued for a slow reader. Further lines are dropped and counted. */
 const QUEUED_LINES_MAX = 1000;
@@ -60,7 +61,7 @@ export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>
 
 /** Formats an event as a line without control characters, such as `12.480 n3 commit 8: acknowledged by n3 n4 n5`. */
 export function formatPlainLine(event: ClusterEvent): string {
-  return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(formatEvent(event))}`;
+  return `${(event.atMs / 1000).toFixed(3)} ${formatSubject(event)} ${sanitize(adaptRemedy(formatEvent(event)))}`;
 }
 
 /** Names the subject of an event: a node, the user, or `-` for neither. */

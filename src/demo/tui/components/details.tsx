@@ -4,6 +4,7 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../../cluster/cluster-view.ts';
 import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
+import { adaptRemedy } from '../event-text.ts';
 import type { Size } from '../layout.ts';
 import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap } from '../text.ts';
 import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
@@ -23,7 +24,7 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
     .join(' · ');
   // Every peer refuses a node for the same reason, which is shown only once.
   const problems = new Map(status?.problems.map((text) => [text.replace(/^It is refused by n\d+/, ''), text]));
-  const warnings = [reason, ...problems.values()]
+  const warnings = [reason, ...Array.from(problems.values(), adaptRemedy)]
     .flatMap((text) => (text === '' ? [] : wrap(text.split(' ').map(makePrintable).join(' '), size.width - 4, 5)))
     .slice(0, Math.floor(size.height / 2));
   const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
