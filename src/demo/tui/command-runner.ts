@@ -5,7 +5,7 @@ import { type Action, resolveLeader } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { Executor } from '../../sim/script/executor.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
-import { explainNoEffect, TIME_NO_EFFECT_REASONS } from './no-effect.ts';
+import { explainNoEffect, isPristine, TIME_NO_EFFECT_REASONS } from './no-effect.ts';
 import { describeReadWait, listWaitingReads } from './queries.ts';
 import { Tour } from './tour.ts';
 
@@ -42,10 +42,8 @@ export class CommandRunner {
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
     const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
-    if (parsedAction.kind === 'tour') {
-      this.tour.open();
-      return { action: parsedAction, response: '' };
-    }
+    if (parsedAction.kind === 'tour')
+      return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
     if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
       if (this.#pendingCount >= PENDING_COMMANDS_MAX)
         return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
@@ -63,9 +61,9 @@ export class CommandRunner {
       const timeReason = parsedAction.kind === 'time' ? TIME_NO_EFFECT_REASONS[parsedAction.action] : undefined;
       const isUnchanged = timeReason !== undefined && isDeepStrictEqual(view, cluster.view());
       const { text, confirmedBy = 'none' } = await result;
-      return isUnchanged
-        ? refuse(timeReason)
-        : { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
+      if (isUnchanged) return refuse(timeReason);
+      if (parsedAction.kind === 'reset' && isPristine(view)) return refuse('there are no keys and no faults');
+      return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
     } catch (error) {
       const isOutcomeUnknown =
         parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);

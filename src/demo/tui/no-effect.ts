@@ -2,6 +2,7 @@
 import type { ClusterView } from '../../cluster/view.ts';
 import type { Action } from '../../sim/script/action.ts';
 import type { TimeAction } from '../../sim/time-travel/api.ts';
+import { summarizeNodes } from './dashboard-state.ts';
 import { findNode } from './queries.ts';
 
 /** The reasons why a time command has left the view as it was. A step forward always changes something. */
@@ -38,10 +39,15 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   if (action.kind === 'heal' && links.length === 0 && !nodes.some(({ isIsolated }) => isIsolated))
     return 'no link has a fault';
   if (action.kind === 'partition' && isPartitionInPlace(action, view)) return 'the nodes are already grouped like this';
-  if (action.kind === 'link' && isLinkFaultInPlace(action, view)) return 'the link is already in this state';
   if (action.kind === 'workload' && (action.isOn ? action.rate : 0) === loadRate)
     return `the load is already ${loadRate} writes/s`;
-  return undefined;
+  return action.kind === 'link' ? explainLinkFault(action, view) : undefined;
+}
+
+/** Returns whether the view shows no keys and no faults. A reset must run all the same, because a view may lag behind. */
+export function isPristine(view: ClusterView): boolean {
+  const hasFaults = view.links.length > 0 || summarizeNodes(view).some(({ faults }) => faults.length > 0);
+  return !hasFaults && view.nodes.every(({ status }) => status?.keys === 0);
 }
 
 function isPartitionInPlace({ groups }: Action<'partition'>, view: ClusterView): boolean {
@@ -52,13 +58,11 @@ function isPartitionInPlace({ groups }: Action<'partition'>, view: ClusterView):
   );
 }
 
-function isLinkFaultInPlace({ from, to, faults }: Action<'link'>, view: ClusterView): boolean {
+function explainLinkFault({ from, to, faults }: Action<'link'>, view: ClusterView): string | undefined {
   const [sender, receiver] = [findNode(view, from), findNode(view, to)];
-  if (sender === undefined || receiver === undefined || from === to) return false;
+  if (sender === undefined || receiver === undefined || from === to) return undefined;
   const link = view.links.find((each) => each.from === from && each.to === to);
-  // A cut of an isolated node's link is a fault of its own, which outlasts the isolation.
-  if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return false;
-  return (['blocked', 'loss', 'delayMs'] as const).every(
-    (name) => Number(link?.[name] ?? 0) === Number(faults[name] ?? 0),
-  );
+  if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return 'the link is cut anyway';
+  const isSame = (name: keyof typeof faults): boolean => Number(link?.[name] ?? 0) === Number(faults[name] ?? 0);
+  return isSame('blocked') && isSame('loss') && isSame('delayMs') ? 'the link is already in this state' : undefined;
 }

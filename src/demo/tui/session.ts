@@ -94,7 +94,7 @@ export class DashboardSession {
       // The cluster emits its own events for faults and membership changes. Only responses and the other actions are added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
-      if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#showNotice(text, 'good');
+      if (outcome.response !== '') this.#showNotice(text, 'good');
     }
     await this.#publishNow();
   }

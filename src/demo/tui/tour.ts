@@ -29,9 +29,11 @@ export class Tour {
     this.#executor = executor;
   }
 
-  /** Starts the tour, whatever the state of the cluster. Does nothing if the tour is already running. */
-  open(): void {
-    this.#stepIndex ??= 0;
+  /** Starts the tour, whatever the state of the cluster. Returns false if the tour is already running. */
+  open(): boolean {
+    if (this.#stepIndex !== undefined) return false;
+    this.#stepIndex = 0;
+    return true;
   }
 
   leave(): void {

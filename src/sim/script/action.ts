@@ -242,7 +242,8 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     format: ({ action, selector }) => `${action} ${formatSelector(selector)}`.trim(),
     perform({ action, selector }, { cluster }) {
       if (cluster.applyMessageAction === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION_MESSAGE);
-      cluster.applyMessageAction(action, selector);
+      const hasChanged = cluster.applyMessageAction(action, selector);
+      if (!hasChanged && (action === 'hold' || action === 'release')) return { text: `Nothing to ${action} right now` };
       return action === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
     },
   },

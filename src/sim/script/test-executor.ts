@@ -85,7 +85,7 @@ export class TestExecutor implements TestServerContext {
     requests: () => this.requestFaults.clear(),
     watches: () => this.injectWatchFault('release'),
     executor: () => this.#executor.close(),
-    messages: () => this.#cluster.applyMessageAction('release', { links: [], kinds: [], selection: 'all' }),
+    messages: () => void this.#cluster.applyMessageAction('release', { links: [], kinds: [], selection: 'all' }),
     cluster: () => this.#restoreCluster(),
     time: () => this.#cluster.time.control(this.#initialState.isTimeStopped ? 'stop' : 'run'),
   };

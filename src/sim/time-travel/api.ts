@@ -176,6 +176,6 @@ export interface InteractiveCluster extends Omit<
    * have this method.
    */
   onClientRequest?(listener: ClientRequestListener): () => void;
-  /** Applies an action to individual messages between nodes. Only clusters in virtual time have this method. */
-  applyMessageAction?(action: MessageAction, selector: Selector): void;
+  /** Acts on messages between nodes, and returns whether any were held or let go. Only clusters in virtual time have this method. */
+  applyMessageAction?(action: MessageAction, selector: Selector): boolean;
 }

@@ -318,9 +318,9 @@ export class VirtualCluster implements InteractiveCluster {
     this.#run.perform({ kind: 'heal' });
   }
 
-  applyMessageAction(action: MessageAction, selector: Selector): void {
-    const selectedMessages =
-      action === 'release' ? this.#run.scheduler.messages.heldMessages : this.#run.findMessages(selector);
+  applyMessageAction(action: MessageAction, selector: Selector): boolean {
+    const { heldMessages } = this.#run.scheduler.messages;
+    const selectedMessages = action === 'release' ? heldMessages : this.#run.findMessages(selector);
     if (selectedMessages.length === 0 && action !== 'hold' && action !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
     this.#run.perform({ kind: 'message', action, selector });
@@ -331,6 +331,7 @@ export class VirtualCluster implements InteractiveCluster {
       this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: action, text });
     }
     this.#publishView();
+    return this.#run.scheduler.messages.heldMessages.length !== heldMessages.length;
   }
 
   /** See `ClusterHandle.reset`. */

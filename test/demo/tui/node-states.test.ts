@@ -1,5 +1,8 @@
 /** Tests that the dashboard shows what the nodes report now. */
 import { expect, test } from 'vitest';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
+import { describeEvent } from '../../../src/demo/tui/event-text.ts';
+import { formatPlainLine } from '../../../src/demo/tui/plain.ts';
 import { LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
 test('a node that is down or starting shows nothing that only its last thread knew', async () => {
@@ -28,7 +31,7 @@ test('a wiped node is shown as refused, with a remedy that works', async () => {
   for (const size of [SMALL_TERMINAL, LARGE_TERMINAL])
     expect(await draw(size)).toMatch(/DEGRADED.*⊘ refused.*"replace\s+n2"/s);
   await type('\r', 0);
-  expect(await draw(SMALL_TERMINAL)).toMatch(/member[\s│]+add[\s│]+2[\s│]+ADDR"/);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/acknowledgements: use the demo's command "replace n2"/);
   await type('\r:replace n2\r', 3000);
   expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY/);
 });
@@ -102,12 +105,18 @@ test.each([
   ['', ':stop\r', 'already paused'],
   [']'.repeat(20), ']', 'highest speed'],
   ['', ','.repeat(50), 'no earlier moment'],
+  ['', ':reset\r', 'no keys and no faults'],
+  ['', ':release\r', 'Nothing to release'],
+  [':hold\r', ':hold\r', 'Nothing to hold'],
+  ['t', ':tour\r', 'already open'],
+  ['2p', ':cut n2>n1\r', 'cut anyway'],
+  ['2x', ':slow n1>n2 40ms\r', 'cut anyway'],
   ['', 'l', 'already follows'],
   ['2', '2', 'already selected'],
 ])('after %j, %j changes nothing and says why', async (earlierKeys, keys, reason) => {
   const { session, type, draw } = await openSession(3);
   await type(earlierKeys);
-  await type(keys, keys === 'mn' ? 500 : 0);
+  await type(keys, keys === 'mn' || keys === ':reset\r' ? 500 : 0);
   await draw(SMALL_TERMINAL);
   expect(session.getState().uiState.notice?.text).toContain(reason);
 });
@@ -120,3 +129,22 @@ test.each(['pageUp', 'pageDown', 'home', 'end', 'escape', 'rightArrow'])(
     expect(session.getState().uiState.notice?.text).toMatch(/^There (is|are) no/);
   },
 );
+
+test.each([':set x 1\r', '2c', '2x'])('reset after %j is not said to change nothing', async (keys) => {
+  const { session, type } = await openSession(3);
+  await type(keys);
+  await type(':reset\r');
+  expect(session.getState().uiState.notice).toBeUndefined();
+});
+
+test("a refusal is one event for each peer, and names the demo's remedy", async () => {
+  const { cluster, type } = await openSession(3);
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => events.push(event));
+  await type(':wipe n2\r');
+  await type('2r', 3000);
+  const refusals = events.filter(({ text }) => text.includes('new data directory'));
+  const texts = refusals.flatMap((event) => describeEvent(event)?.text ?? []);
+  expect([refusals.length, texts.length]).toEqual([4, 2]);
+  for (const text of [...texts, ...refusals.map(formatPlainLine)]) expect(text).toMatch(/command "replace n2"$/);
+});
