@@ -1,10 +1,10 @@
 /**
  * Periodically checks that equal logs have led to equal states on all replicas, like etcd's corruption check. The leader
  * announces the last index of its log. When a node has applied the entry at that index, it sends the hash of its state to
- * all others. If a majority agrees on a different hash, the node's own data are corrupt.
+ * all others. If a majority agrees on a different hash, the node raises the corruption alarm.
  */
 import { defined } from '../lib/assert.ts';
-import { DiskDamageError } from '../lib/errors.ts';
+import { CorruptionAlarmError } from '../lib/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { EnvelopeOf } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -26,8 +26,8 @@ export interface CorruptionCheckOptions {
 }
 
 /**
- * The methods throw DiskDamageError if this node's state differs from that of a majority. Treating this node's data as damaged is
- * safe, because the nodes of that majority agree with each other and keep their data.
+ * The methods throw CorruptionAlarmError if this node's state differs from that of a majority. The node must keep its data,
+ * because one bug can corrupt several nodes in the same way, so that the majority is wrong.
  */
 export class CorruptionCheck {
   readonly #options: CorruptionCheckOptions;
@@ -92,7 +92,9 @@ export class CorruptionCheck {
     const previouslyDiffering = this.#differingNodes;
     this.#differingNodes = membersWithHash.filter((member) => this.#hashes.get(member) !== ownHash);
     if (this.#differingNodes.some((other) => this.#countMatching(other, membersWithHash) >= majority(members.length)))
-      throw new DiskDamageError(`At entry ${this.#checkIndex} the state of a majority differs from that of this node`);
+      throw new CorruptionAlarmError(
+        `At entry ${this.#checkIndex} the state of a majority differs from that of this node`,
+      );
     if (this.#differingNodes.some((other) => !previouslyDiffering.includes(other)))
       report(defined(this.problem, 'a difference'));
   }

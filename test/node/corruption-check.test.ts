@@ -2,7 +2,7 @@
  * Checks that replicas compare hashes of their states, and that a replica that differs from the majority detects its corruption.
  */
 import { describe, expect, test } from 'vitest';
-import { CorruptionError } from '../../src/lib/errors.ts';
+import { CorruptionAlarmError } from '../../src/lib/errors.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { CorruptionCheck } from '../../src/node/corruption-check.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
@@ -69,7 +69,7 @@ class Replicas {
     try {
       if (check !== undefined && !this.corruptNodes.includes(id)) action(check);
     } catch (error) {
-      expect(error).toBeInstanceOf(CorruptionError);
+      expect(error).toBeInstanceOf(CorruptionAlarmError);
       this.corruptNodes.push(id);
     }
   }
