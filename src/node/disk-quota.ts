@@ -94,6 +94,7 @@ export interface DiskQuotaContext extends EventSink {
   readonly snapshotter: { readonly neededBytes: number };
   /** The time of the current turn (event loop iteration), which {@link DiskQuota.reportPersisted} advances after a sync. */
   nowMs: number;
+  recordOnlyVoter(): void;
 }
 
 export class DiskQuota {
@@ -364,6 +365,7 @@ export class DiskQuota {
       return false;
     }
     try {
+      this.#node.recordOnlyVoter();
       for (const write of writes) {
         if (write.snapshot !== undefined) snapshots.install(write.snapshot);
         logStore.write(write, Math.max(SEGMENT_BYTES_MIN, this.spareBytes / SEGMENTS_MIN));

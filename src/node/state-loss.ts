@@ -8,6 +8,7 @@
  *   damage.json     describes the damage, and exists until all files are quarantined
  *   damaged-data/   the data files that were quarantined most recently
  *   damaged/        the quarantined log, see log-damage.ts
+ *   only-voter      an empty file that forbids any quarantine, see `Replica.recordOnlyVoter`
  */
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -15,6 +16,7 @@ import { readChecksummedJson, writeChecksummedJson } from '../storage/checksumme
 import { type LogOptions, quarantineLog } from './log-damage.ts';
 
 const DAMAGE_FILE = 'damage.json';
+export const ONLY_VOTER_FILE = 'only-voter';
 const QUARANTINE_DIRECTORY = 'damaged-data';
 /** The directories of the engines, see open-store.ts. */
 const ENGINE_DIRECTORIES = ['snapshots', 'lsm'] as const;
