@@ -86,6 +86,9 @@ export class CorruptionError extends Error {
  */
 export class DiskDamageError extends CorruptionError {}
 
+/** The damaged file is a snapshot or an LSM state file. A running node has the state in memory, and can write the file again. */
+export class SnapshotDamageError extends DiskDamageError {}
+
 /** A resource that has run out. The disk is intact, and the operation may succeed later. */
 export type ExhaustedResource = 'space' | 'descriptors' | 'memory';
 
@@ -128,8 +131,8 @@ export class StorageError extends Error {
 export class IncompleteFileChangeError extends StorageError {}
 
 /**
- * Another replica has committed different entries at the same indexes, so acknowledged writes are lost. This replica stops, and
- * keeps its data.
+ * Another replica has committed different entries at the same indexes, or a majority has reached a different state from the same
+ * entries. Either side may be wrong, so this replica stops, and keeps its data.
  */
 export class CorruptionAlarmError extends Error {
   override readonly name = 'CorruptionAlarmError';

@@ -104,7 +104,7 @@ export interface CheckpointStore {
   readonly isCheckpointDue: boolean;
   /**
    * Begins a checkpoint of the current state. Later calls of {@link VersionEngine.put} and {@link VersionEngine.compact} do not
-   * affect it. Only one checkpoint may be written at a time, and its index must be higher than that of the newest checkpoint.
+   * affect it. Only one checkpoint may be written at a time. It replaces the newest checkpoint, whose index must not be higher.
    *
    * @param state the serialized state of the state machine, as lines without line breaks
    */

@@ -49,7 +49,7 @@ export class MemoryStore implements CheckpointStore {
 
   beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
     assert(this.#writer === undefined, 'Another checkpoint is being written');
-    assert(meta.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
+    assert(meta.index >= (this.newestCheckpoint?.meta.index ?? 0), 'The checkpoint index must not decrease');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
     this.#writer = new StepwiseCheckpointWriter(this.#write({ meta, state }));
     return this.#writer;

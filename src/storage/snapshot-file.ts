@@ -13,7 +13,7 @@ import { describeNewerFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
 import { concatBytes, decodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
-import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
+import { CorruptionError, SnapshotDamageError, StorageError } from '../lib/errors.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../lib/validate.ts';
 import type { File } from './fs.ts';
 import { formatHex32 } from './wal/record.ts';
@@ -134,12 +134,12 @@ export class SnapshotFile {
    * Works like {@link verify}, but throws if the file is invalid.
    *
    * @returns whether the file is verified completely
-   * @throws DiskDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
+   * @throws SnapshotDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
    */
   verifyNext(): boolean {
     const result = this.verify();
     if (result.kind === 'damaged')
-      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#errorPrefix}: ${result.reason}`);
+      throw new (this.#isIntact ? CorruptionError : SnapshotDamageError)(`${this.#errorPrefix}: ${result.reason}`);
     if (result.kind === 'newerFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
     return result.kind === 'valid';
   }
@@ -169,7 +169,7 @@ export class SnapshotFile {
   /**
    * Returns a new buffer with the bytes from `offset` to the end of their slice.
    *
-   * @throws DiskDamageError if the bytes have changed since they were verified
+   * @throws SnapshotDamageError if the bytes have changed since they were verified
    */
   read(offset: number): Uint8Array {
     assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
@@ -179,7 +179,7 @@ export class SnapshotFile {
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
     const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, sliceIndex));
     if (checksum !== at(this.#checksums, sliceIndex + 1))
-      throw new DiskDamageError(
+      throw new SnapshotDamageError(
         `${this.#errorPrefix}: the bytes from ${start} on have changed since they were verified`,
       );
     return bytes.subarray(offset - start);

@@ -215,12 +215,12 @@ describe('LogStore', () => {
     },
   );
 
-  test('refuses to compact beyond the snapshot, or to save a snapshot at the same index again', () => {
+  test('refuses to compact beyond the snapshot, or to save a snapshot at a lower index', () => {
     const { store } = openReplica(createDisk());
     append(store, 1, 1, 5);
     store.saveSnapshot({ index: 3, term: 1 }, CONFIG, []);
     expect(() => store.compact(4)).toThrow('A checkpoint must cover');
-    expect(() => store.saveSnapshot({ index: 3, term: 1 }, CONFIG, [])).toThrow('index must increase');
+    expect(() => store.saveSnapshot({ index: 2, term: 1 }, CONFIG, [])).toThrow('index must not decrease');
   });
 
   test.each([

@@ -138,10 +138,10 @@ describe('MemoryStore', () => {
     }
   });
 
-  test('beginCheckpoint() rejects an index that does not increase, a concurrent checkpoint, and reserved header fields', () => {
+  test('beginCheckpoint() rejects a lower index, a concurrent checkpoint, and reserved header fields', () => {
     const store = openStore(newDisk());
     saveCheckpoint(store, { index: 5, term: 1 });
-    expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('index must increase');
+    expect(() => store.beginCheckpoint({ index: 4, term: 2 }, [])).toThrow('index must not decrease');
     expect(() => store.beginCheckpoint({ index: 6, term: 2, stateLines: 1 }, [])).toThrow(
       'The store adds these fields itself',
     );

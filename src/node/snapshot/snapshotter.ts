@@ -1,7 +1,7 @@
 /**
  * Saves a snapshot of this node and then compacts the log. A snapshot is saved after enough entries were applied, when the
- * engine's memory is full, or on request. It is written in small slices, one per event loop turn, because saving a large store
- * takes longer than an election timeout.
+ * engine's memory is full, when the newest snapshot is damaged, or on request. It is written in small slices, one per event loop
+ * turn, because saving a large store takes longer than an election timeout.
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type ErrorReply, type Reply, createErrorReply } from '../../net/protocol.ts';
@@ -89,6 +89,8 @@ export class Snapshotter {
   /** The size of the entries that were applied since the last snapshot began. */
   #loggedBytes = 0;
   #lastStartMs = -Infinity;
+  /** Whether the newest snapshot has failed its checksum. The next one is then due at once, even at the same index. */
+  isNewestDamaged = false;
 
   constructor(node: SnapshotterContext) {
     this.#node = node;
@@ -180,6 +182,7 @@ export class Snapshotter {
     while (!isDone && this.#isBehindSchedule && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
     this.#currentSnapshot = undefined;
+    this.isNewestDamaged = false;
     // The LSM engine saves a snapshot by flushing its memtable, unless the memtable is empty.
     if (checkpoints.kind === 'lsm' && estimatedBytes > 0)
       this.#node.logEvent(1, 'flush', `flushes its memtable at index ${index}`, { kind: 'snapshotSaved', index });
@@ -210,7 +213,7 @@ export class Snapshotter {
     if (!this.#isDue(appliedIndex - newestIndex, nowMs) && this.#requests.length === 0) return;
     const term = raft.log.term(appliedIndex);
     const requests = this.#requests;
-    if (appliedIndex <= newestIndex || term === undefined) {
+    if ((appliedIndex <= newestIndex && !this.isNewestDamaged) || term === undefined) {
       // Nothing was applied since the newest snapshot, so the existing snapshot satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
@@ -237,8 +240,8 @@ export class Snapshotter {
   /** Returns whether a snapshot is worth its cost, given that `entryCount` entries were applied since the newest one. */
   #isDue(entryCount: number, nowMs: number): boolean {
     const { checkpoints, options, quota } = this.#node;
-    if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.minEntriesBetweenCheckpoints))
-      return true;
+    if (checkpoints.isDue || this.isNewestDamaged) return true;
+    if (entryCount >= Math.max(options.snapshotEntries, checkpoints.minEntriesBetweenCheckpoints)) return true;
     const estimatedBytes = this.#estimatedBytes;
     if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, estimatedBytes)) return true;
     if (quota.spareBytes <= 0 && nowMs < this.#lastStartMs + FULL_DISK_INTERVAL_MS) return false;

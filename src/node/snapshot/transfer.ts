@@ -4,7 +4,7 @@
  * failed or corrupt disk, and stops the node.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { CorruptionError } from '../../lib/errors.ts';
+import { CorruptionError, SnapshotDamageError } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import { computeResendMs } from '../../raft/config.ts';
@@ -37,8 +37,8 @@ export interface TransferContext extends EventSink {
     DiskQuota,
     'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'hasPendingSnapshotInstall' | 'tryInBackground'
   >;
-  /** Lets the transfer abort the snapshot that this node is saving. */
-  readonly snapshotter: { abort(): void };
+  /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
+  readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
   /** The time of the current turn (event loop iteration). */
   readonly nowMs: number;
 }
@@ -176,11 +176,18 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Runs a step of sending a snapshot. If a resource is exhausted, all transfers end, and the core probes the followers again.
+   * Runs a step of sending a snapshot. If a resource is exhausted, or until a damaged snapshot is replaced, all transfers end,
+   * and the core probes the followers again.
    */
   #trySending(run: () => void): void {
-    const { raft, quota, nowMs } = this.#node;
-    if (quota.tryInBackground('sending a snapshot', run)) return;
+    const { raft, quota, snapshotter, nowMs } = this.#node;
+    try {
+      if (!snapshotter.isNewestDamaged && quota.tryInBackground('sending a snapshot', run)) return;
+    } catch (error) {
+      if (!(error instanceof SnapshotDamageError)) throw error;
+      snapshotter.isNewestDamaged = true;
+      this.#node.logEvent(1, 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
+    }
     this.sender.clear();
     for (const { id, mode } of raft.status.peers)
       if (mode === 'snapshot') raft.step(nowMs, { kind: 'snapshotSent', peer: id, ok: false });

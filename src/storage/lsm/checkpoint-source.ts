@@ -4,7 +4,7 @@
  * it is compared with the checksum from that verification.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
-import { DiskDamageError } from '../../lib/errors.ts';
+import { DiskDamageError, SnapshotDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
 import type { File } from '../fs.ts';
 import { formatHex32 } from '../wal/record.ts';
@@ -146,6 +146,6 @@ function readSlice(outgoingFile: OutgoingFile, file: File, sliceIndex: number, s
   return bytes;
 }
 
-function createDamageError(outgoingFile: OutgoingFile, reason: string): DiskDamageError {
-  return new DiskDamageError(`Cannot send "${outgoingFile.path}": ${reason}`);
+function createDamageError({ path }: OutgoingFile, reason: string): DiskDamageError {
+  return new (path.endsWith('.state') ? SnapshotDamageError : DiskDamageError)(`Cannot send "${path}": ${reason}`);
 }

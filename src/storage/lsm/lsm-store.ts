@@ -76,7 +76,7 @@ export class LsmStore implements CheckpointStore {
   }
 
   beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
-    assert(meta.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
+    assert(meta.index >= (this.newestCheckpoint?.meta.index ?? 0), 'The checkpoint index must not decrease');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
     const checkpoint = { meta, state };
     return this.engine.beginFlush(checkpoint, () => {

@@ -176,7 +176,7 @@ describe('a follower that is far behind', () => {
 });
 
 describe('a leader', () => {
-  test('whose snapshot is damaged on disk sends none of it, reports the damage and stops, and another node takes over', () => {
+  test('whose snapshot is damaged on disk sends none of it, reports the damage, and sends a new one', () => {
     const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     network.isolate(3);
     const leader = network.runUntilElected();
@@ -185,11 +185,12 @@ describe('a leader', () => {
     file.write(encodeUtf8('y'), 2_000_000);
     file.close();
     network.heal();
-    expect(network.runUntil(() => leader.runningNode.status().storage === 'failed', 20_000)).toBe(true);
+    const findReports = (): readonly string[] => observer.findEvents('to replace a damaged one: Cannot open snapshot');
+    expect(network.runUntil(() => findReports().length > 0, 20_000)).toBe(true);
     expect(observer.sentSnapshotBytes.get(3)).toBeUndefined();
-    expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
     expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
+    expect([findReports().length, network.leader?.id]).toEqual([1, leader.id]);
   });
 
   test('closes the file of a sent snapshot once a newer snapshot exists, so that its disk space is freed', () => {
