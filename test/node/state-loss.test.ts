@@ -4,60 +4,36 @@
  */
 import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
-import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { crc32 } from '../../src/storage/checksum.ts';
 import { encodeSnapshot } from '../../src/storage/snapshot-file.ts';
-import { type MemberChange, bootstrapConfig, hasOtherVoters, toPlainConfig } from '../../src/raft/membership.ts';
+import { bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import type { Reply, Request } from '../../src/net/protocol.ts';
-import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
+import type { Request } from '../../src/net/protocol.ts';
+import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../src/storage/lsm/file-names.ts';
 import { readManifest } from '../../src/storage/lsm/manifest.ts';
-import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { SoloNode, createDisk, createPutEntries, createSnapshotPart } from './solo.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { failNthCall } from '../support/disk-faults.ts';
+import {
+  createPutRequest,
+  LSM_STORAGE,
+  flipBit,
+  damageFiles,
+  findDataDirectory,
+  requestFromLeader,
+  takeEventLog,
+  expectRepaired,
+  readChecksums,
+  expectNothingSetAside,
+} from './damaged-files.ts';
 
-const createPutRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
 const createReadRequest = (key: string): Request => createGetRequest(key);
-/** An LSM engine with small limits, so that data is flushed from memory to tables quickly. */
-const LSM_STORAGE = {
-  kind: 'lsm',
-  options: {
-    ...DEFAULT_LSM_OPTIONS,
-    memtableBytesMax: 2048,
-    tableBytesMax: 2048,
-    blockBytes: 256,
-    cacheBytesMax: 0,
-    level0CompactionTrigger: 100,
-    level0TablesMax: 200,
-  },
-} satisfies StorageChoice;
-
-function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
-  const bytes = fs.peekFile(path).slice();
-  bytes[offset] = (bytes[offset] ?? 0) ^ 4;
-  fs.overwriteFile(path, bytes);
-}
-
-/** Flips a bit in every file whose name starts or ends with `prefixOrSuffix`, and returns the name of one of those files. */
-function damageFiles(fs: CrashFileSystem, folder: string, prefixOrSuffix: string): string {
-  const names = fs.list(folder).filter((name) => name.endsWith(prefixOrSuffix) || name.startsWith(prefixOrSuffix));
-  expect(names).not.toEqual([]);
-  for (const name of names) flipBit(fs, `${folder}/${name}`, 20);
-  return names.at(-1) ?? '';
-}
-
-function findDataDirectory(fs: CrashFileSystem): string {
-  return fs.list('.').find((name) => fs.exists(`${name}/wal`)) ?? '.';
-}
-
 /** Starts three nodes with 100 keys, whose logs begin after a snapshot. */
 function startClusterWithData(storage: StorageChoice): NodeNetwork {
   const network = new NodeNetwork({
@@ -74,30 +50,11 @@ function startClusterWithData(storage: StorageChoice): NodeNetwork {
   return network;
 }
 
-function requestFromLeader(network: NodeNetwork, request: Request): Reply {
-  return network.submitAndWait(network.leader?.id ?? 1, request);
-}
-
-function takeEventLog(network: NodeNetwork, id: number): string {
-  return network
-    .host(id)
-    .takeEvents()
-    .map(({ text }) => text)
-    .join('\n');
-}
-
 /** Reads every key through a node, and returns whether any read failed. */
 function hasFailedRead(network: NodeNetwork, id: number): boolean {
   return Array.from({ length: 100 }, (_, i) => network.submitAndWait(id, createReadRequest(`k${i}`)).kind).includes(
     'error',
   );
-}
-
-function expectRepaired(network: NodeNetwork, id: number): void {
-  const { runningNode } = network.host(id);
-  const leader = network.leader?.runningNode ?? runningNode;
-  expect(runningNode.status().raft.last).toEqual(leader.status().raft.last);
-  expect(runningNode.stateHash).toBe(leader.stateHash);
 }
 
 describe.each([
@@ -178,20 +135,6 @@ describe.each([
   });
 });
 
-/** Returns the checksum of each file in the given subdirectories of a node's data directory. */
-function readChecksums(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
-  const dataDirectory = findDataDirectory(fs);
-  const paths = folders
-    .filter((folder) => fs.exists(`${dataDirectory}/${folder}`))
-    .flatMap((folder) => fs.list(`${dataDirectory}/${folder}`).map((name) => `${dataDirectory}/${folder}/${name}`));
-  return new Map(paths.map((path) => [path, crc32(fs.peekFile(path))]));
-}
-
-/** Asserts that the node has not moved any files into a directory for damaged data. */
-function expectNothingSetAside(fs: CrashFileSystem): void {
-  expect(fs.list(findDataDirectory(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
-}
-
 /** Simulates a bug that makes all nodes write checkpoints that have valid checksums but cannot be restored. */
 function breakCheckpoints(): void {
   vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
@@ -256,187 +199,6 @@ describe.each([
     );
   },
 );
-
-describe.each([
-  ['memory', { kind: 'memory' }],
-  ['lsm', LSM_STORAGE],
-] as const)('automatic repair with the %s engine', (_, storage) => {
-  const folders = ['wal', 'snapshots', 'lsm'];
-  const [folder, suffix] = storage.kind === 'lsm' ? ['data/lsm', '.state'] : ['data/snapshots', '.jsonl'];
-  const ADD_NODE_2: MemberChange = { kind: 'add', node: 2, address: 'host-2:1' };
-  const REMOVE_NODE_1: MemberChange = { kind: 'remove', node: 1 };
-
-  function writeAndCompact(network: NodeNetwork, count: number): void {
-    for (let i = 0; i < count; i++) expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
-    network.run(network.nowMs + 200);
-    for (const { id } of network.upHosts) expect(network.submitAndWait(id, { kind: 'compact' }).kind).toBe('ok');
-  }
-
-  function changeMembers(network: NodeNetwork, change: MemberChange): void {
-    network.submit(network.runUntilElected().id, { kind: 'changeMembers', changes: [change] });
-    network.run(network.nowMs + 1500);
-  }
-
-  /** Starts a cluster with the only voter n1, which has a snapshot, and an empty n2 that waits to be added. */
-  function startOneVoter(): NodeNetwork {
-    const network = new NodeNetwork({ nodes: 1, seed: 3, storage, segmentBytesMax: 1000 });
-    network.runUntilElected();
-    writeAndCompact(network, 3);
-    network.join();
-    return network;
-  }
-
-  function startTwoVoters(): NodeNetwork {
-    const network = startOneVoter();
-    changeMembers(network, ADD_NODE_2);
-    writeAndCompact(network, 3);
-    expect(network.host(2).runningNode.status().raft.config.voters).toEqual([1, 2]);
-    return network;
-  }
-
-  function expectStartToChangeNothing(network: NodeNetwork, id: number): void {
-    const { fs } = network.host(id);
-    const names = [...readChecksums(fs, folders).keys()];
-    expect(() => network.start(id)).toThrow(CorruptionError);
-    expect([...readChecksums(fs, folders).keys()]).toEqual(names);
-    expectNothingSetAside(fs);
-  }
-
-  /** Damages the oldest record of a stopped node's log, which hides all configurations in the log from its recovery. */
-  function damageLog(network: NodeNetwork, id: number): void {
-    const { fs } = network.host(id);
-    flipBit(fs, `data/wal/${fs.list('data/wal')[0] ?? ''}`, 60);
-  }
-
-  test('an outvoted node raises the alarm, keeps its files, and does not start again', () => {
-    const network = startOneVoter();
-    changeMembers(network, ADD_NODE_2);
-    changeMembers(network, { kind: 'add', node: network.join(), address: 'host-3:1' });
-    network.stopChecking();
-    // In its turns, n3 computes a hash that no other node has.
-    const { runningNode, fs } = network.host(3);
-    const turn = runningNode.turn.bind(runningNode);
-    vi.spyOn(runningNode, 'turn').mockImplementation((...parameters) => {
-      const spy = vi.spyOn(StateMachine.prototype, 'stateHash').mockReturnValue('different');
-      turn(...parameters);
-      spy.mockRestore();
-    });
-    expect(requestFromLeader(network, createPutRequest('k')).kind).toBe('done');
-    expect(network.runUntil(() => runningNode.status().storage === 'failed', 20_000)).toBe(true);
-    expect(runningNode.mustRestart).toBe(false);
-    network.crash(3);
-    expect(() => network.start(3)).toThrow(/contradict those of other nodes: At entry \d+ the state of a majority/);
-    expectNothingSetAside(fs);
-  });
-
-  test('the only voter keeps its damaged snapshot although its log no longer tells that the founder has left', () => {
-    const network = startTwoVoters();
-    changeMembers(network, REMOVE_NODE_1);
-    network.crash(1);
-    network.runUntilElected();
-    writeAndCompact(network, 40);
-    // The log segments are deleted one per turn.
-    network.run(network.nowMs + 500);
-    network.crash(2);
-    damageFiles(network.host(2).fs, folder, suffix);
-    expectStartToChangeNothing(network, 2);
-  });
-
-  test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
-    'a node that has committed alone keeps its damaged log, after %j at any call during the removal of its peer',
-    LONG,
-    (fault) => {
-      for (let callNumber = 1, hasFailed = true; hasFailed; callNumber++) {
-        const network = startTwoVoters();
-        const host = network.host(2);
-        const firstFailedCall = host.fs.callCount + callNumber;
-        // A full disk stays full for new files, while the log can still grow into space that it has allocated.
-        host.fs.intercept = ({ number, kind }) =>
-          (fault.kind === 'powerCut' ? number === firstFailedCall : number >= firstFailedCall && kind === 'create')
-            ? fault
-            : undefined;
-        changeMembers(network, REMOVE_NODE_1);
-        hasFailed = !host.isUp || host.runningNode.status().storage !== 'ok';
-        if (fault.kind === 'powerCut') host.fs.intercept = () => undefined;
-        if (!host.isUp) network.start(2);
-        network.run(network.nowMs + 3000);
-        const { config, commit, configIndex } = host.runningNode.status().raft;
-        const isAlone = !hasOtherVoters(config, 2) && commit >= configIndex;
-        expect(isAlone || hasFailed).toBe(true);
-        if (!isAlone) continue;
-        network.cutPower(2);
-        damageLog(network, 2);
-        expectStartToChangeNothing(network, 2);
-      }
-    },
-  );
-
-  test('the only voter keeps its damaged snapshot until the addition of a second voter is committed', () => {
-    const network = startOneVoter();
-    const { runningNode, fs } = network.host(1);
-    network.submit(1, { kind: 'changeMembers', changes: [ADD_NODE_2] });
-    expect(network.runUntil(() => runningNode.status().raft.config.voters.includes(2), 5000)).toBe(true);
-    network.crash(2);
-    network.crash(1);
-    damageFiles(fs, folder, suffix);
-    expectStartToChangeNothing(network, 1);
-  });
-
-  test('a former only voter is repaired by the voter that was added', () => {
-    const network = startTwoVoters();
-    network.submitAndWait(1, { kind: 'transferLeader', to: 2 });
-    network.run(network.nowMs + 200);
-    network.stopChecking();
-    network.crash(1);
-    damageFiles(network.host(1).fs, folder, suffix);
-    expect(network.start(1)).toBe(true);
-    network.run(network.nowMs + 3000);
-    expectRepaired(network, 1);
-    expect(network.host(1).fs.exists('data/only-voter')).toBe(false);
-  });
-
-  test.each([
-    ['at the same index', false],
-    ['once its disk has space', true],
-  ])('a leader replaces its damaged snapshot %s, and repairs a follower with it', (_when, isDiskFull) => {
-    const network = new NodeNetwork({ nodes: 3, seed: 5, storage });
-    const leader = network.runUntilElected();
-    const follower = network.host(leader.id === 1 ? 2 : 1);
-    writeAndCompact(network, 10);
-    const { snapshotIndex, raft } = leader.runningNode.status();
-    network.stopChecking();
-    network.crash(follower.id);
-    for (const { fs } of [leader, follower]) damageFiles(fs, folder, suffix);
-    network.start(follower.id);
-    if (isDiskFull) {
-      leader.fs.intercept = ({ kind, path }) =>
-        kind === 'create' && path.startsWith(folder) ? { kind: 'error', errno: 'ENOSPC' } : undefined;
-      network.run(network.nowMs + 3000);
-      expect(follower.runningNode.status().keys).toBe(0);
-      leader.fs.intercept = () => undefined;
-    }
-    network.run(network.nowMs + 3000);
-    expectRepaired(network, follower.id);
-    expect(leader.runningNode.status()).toMatchObject({ snapshotIndex, storage: 'ok', raft: { term: raft.term } });
-    expect(takeEventLog(network, leader.id).match(/to replace a damaged one/g)).toHaveLength(1);
-    network.cutPower(leader.id);
-    network.start(leader.id);
-    expect(leader.runningNode.status().keys).toBe(10);
-    expectNothingSetAside(leader.fs);
-  });
-});
-
-test('a leader that finds a damaged table while it sends a snapshot sets its data aside', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 5, storage: LSM_STORAGE });
-  const leader = network.runUntilElected();
-  network.isolate(leader.id === 1 ? 2 : 1);
-  expect(requestFromLeader(network, createPutRequest('k')).kind).toBe('done');
-  expect(requestFromLeader(network, { kind: 'compact' }).kind).toBe('ok');
-  damageFiles(leader.fs, 'data/lsm', '.sst');
-  network.heal();
-  expect(network.runUntil(() => leader.runningNode.mustRestart, 5000)).toBe(true);
-  expect(takeEventLog(network, leader.id)).toMatch(/stops voting and acknowledging: Cannot send ".*\.sst"/);
-});
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
   const appendHeader = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
