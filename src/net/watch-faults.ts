@@ -21,6 +21,10 @@ export class WatchFaults {
   readonly #openWatches: Set<OpenWatch> = new Set();
   #isHolding = false;
 
+  get openCount(): number {
+    return this.#openWatches.size;
+  }
+
   /** Returns a service whose watches are subject to the faults. The new service submits requests with `submit`. */
   wrap(service: NodeService, submit: NodeService['submit'] = service.submit.bind(service)): NodeService {
     const isHolding = (): boolean => this.#isHolding;

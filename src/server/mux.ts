@@ -41,6 +41,8 @@ export class MuxConnection implements Connection {
   #firstBytes: Buffer = Buffer.alloc(0);
   /** The protocol's connection, once the protocol is known. */
   #inner: Connection | undefined;
+  /** The context of the client's calls or, on a TLS port, the decrypted connection. */
+  #client: Context | MuxConnection | undefined;
 
   constructor(socket: Socket, host: ConnectionHost) {
     this.#socket = socket;
@@ -53,6 +55,10 @@ export class MuxConnection implements Connection {
       if (this.#inner === undefined) socket.end();
     });
     socket.on('readable', this.#onReadable);
+  }
+
+  get hasSentScript(): boolean {
+    return this.#client?.hasSentScript === true;
   }
 
   check(): void {
@@ -98,11 +104,12 @@ export class MuxConnection implements Connection {
 
   #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
-    if (protocol === 'tls' && this.#needsTls)
-      return new SecureConnection(this.#socket, host, (tlsSocket) => new MuxConnection(tlsSocket, host));
+    const serveDecrypted = (tlsSocket: Socket): Connection => (this.#client = new MuxConnection(tlsSocket, host));
+    if (protocol === 'tls' && this.#needsTls) return new SecureConnection(this.#socket, host, serveDecrypted);
     const socket = new FairSocket(this.#socket, host.scheduler);
     if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
     const context = new Context(host.service, host.forward, this.#socket, host.metrics);
+    this.#client = context;
     switch (protocol) {
       case 'tls':
       case 'json':

@@ -126,6 +126,11 @@ export class NodeServer {
     return this.#closePromise;
   }
 
+  /** Ends the connections as the crash of a process would. Those that control the test server stay open. */
+  disconnectClients(): void {
+    for (const connection of this.#connections.keys()) if (!connection.hasSentScript) connection.destroy();
+  }
+
   async #close(lingerMs: number): Promise<void> {
     const portClosed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     const connectionsClosed = new Promise<void>((resolve) => (this.#onAllConnectionsClosed = resolve));

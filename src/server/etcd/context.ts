@@ -120,6 +120,8 @@ export class Context {
   readonly forward: boolean;
   /** The `Host` or `:authority` header of the last request. Behind port forwarding, it differs from the address of the socket. */
   authority: string | undefined;
+  /** Whether the connection has carried a script of the test server. */
+  hasSentScript = false;
   readonly #clusterId: bigint;
   /** The local address that the client connected to, and the URL scheme. */
   readonly #dialledAddress: string;

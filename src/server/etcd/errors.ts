@@ -15,6 +15,7 @@ export const CALL_OUTCOMES: readonly CallOutcome[] = [
 ];
 
 export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: key is not provided');
+export const STOPPED: EtcdError = new EtcdError('unavailable', 'etcdserver: server stopped');
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
 /**
  * The node has lost contact with its cluster. This error makes clients fail over to another node, whereas "no leader" does not.

@@ -61,6 +61,10 @@ export class RequestFaults {
   clear(): void {
     this.#pendingFaults.clear();
     this.noSpaceAlarms.clear();
+    this.failDelayedRequests();
+  }
+
+  failDelayedRequests(): void {
     for (const fail of this.#delayedRequests) fail();
   }
 
@@ -75,8 +79,8 @@ export class RequestFaults {
         this.#pendingWriteCount -= writeCount;
         onReply(reply);
       };
-      const fault =
-        this.#pendingFaults.size === 0 || options.isInternal === true ? undefined : this.#findFault(request);
+      const isExempt = options.isInternal === true || service.testControls?.isDown() === true;
+      const fault = this.#pendingFaults.size === 0 || isExempt ? undefined : this.#findFault(request);
       if (fault === undefined) return service.submit(request, options, respond);
       if (fault.effect === 'loseResponse')
         return service.submit(request, options, (reply) => {

@@ -3,20 +3,24 @@ import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/shared-methods.ts';
 import { NEWEST_REVISION_QUERY, createDelete, createPut } from '../../kv/operation.ts';
-import { ignoreExpectedError } from '../../lib/errors.ts';
+import { ignoreExpectedError, throwBadRequest } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';
 import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
 import type { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import type { Action, ActionResult, TestServerContext } from './action.ts';
-import { TEST_SERVER_COMMANDS } from './commands.ts';
+import { COMMANDS, TEST_SERVER_COMMANDS } from './commands.ts';
 import { Executor } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
 /** How long `reset` waits for requests that are still pending because of a fault. */
 const DRAIN_TIMEOUT_MS = 2000;
 const POLL_MS = 20;
+/** The clock is a floating-point number of milliseconds. Far beyond ten years it is too coarse for the timers of the nodes. */
+const CLOCK_MS_MAX = 10 * 365 * 86_400_000;
 /** The number of writes that are sent together to raise the revision of a rebuilt cluster; see `#rebuildCluster`. */
 const BATCH_WRITES = 2000;
+/** The commands of the demo that `help` lists, for three nodes. They are the ones that the guide describes. */
+const GUIDE_SYNTAX = /^(?:crash|restart|power|isolate|partition|heal$|disk n1 (?:full|healthy)|expire|run|stop)/;
 
 /** The steps of `reset`, in their order. */
 const RESET_STEPS = ['requests', 'watches', 'executor', 'messages', 'cluster', 'time'] as const;
@@ -80,6 +84,7 @@ export class TestExecutor implements TestServerContext {
    */
   #highestRevision = 0;
   #rebuildCount = 0;
+  #isResetting = false;
 
   readonly #resetSteps: Readonly<Record<ResetStep, () => Promise<void> | void>> = {
     requests: () => this.requestFaults.clear(),
@@ -98,6 +103,11 @@ export class TestExecutor implements TestServerContext {
     this.requestFaults = new RequestFaults(cluster.time);
   }
 
+  /** Whether no node is running. `reset` may restart all nodes at once, but that is not a fault, so clients do not see it. */
+  get isDown(): boolean {
+    return !this.#isResetting && this.#cluster.nodes.every(({ state }) => state !== 'running' && state !== 'frozen');
+  }
+
   /**
    * Wraps the service that clients use, so that it is subject to the injected faults. The requests of script commands bypass
    * these faults.
@@ -106,9 +116,27 @@ export class TestExecutor implements TestServerContext {
     return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
   }
 
-  perform(action: Action): Promise<ActionResult> {
+  /**
+   * Executes an action. An event that would hit nothing is an error, because the test would pass without its fault.
+   *
+   * @param findInterruption returns the reason why a `run` has to end early, if there is one
+   */
+  async perform(action: Action, findInterruption: () => string | undefined): Promise<ActionResult> {
     this.#highestRevision = Math.max(this.#highestRevision, this.#findHighestAcrossNodes('revision'));
-    return this.#executor.perform(action);
+    if (action.kind === 'restartAll' && this.#cluster.nodes.every(({ state }) => state !== 'crashed'))
+      throwBadRequest('no node is crashed: to restart the whole store, send "power cut" first');
+    if (action.kind === 'watchFault' && action.fault === 'disconnect' && this.#watchFaults.openCount === 0)
+      throwBadRequest('no watch is open: wait until the program is watching');
+    if (action.kind !== 'runFor') return await this.#executor.perform(action);
+    const { ms, until } = action;
+    if (this.#cluster.time.nowMs() + ms > CLOCK_MS_MAX)
+      throwBadRequest('a store can skip at most ten years in total: use "expire" to end a long lease');
+    const isDone = (): boolean =>
+      findInterruption() !== undefined || (until !== undefined && this.#executor.isConditionMet(until));
+    await this.#cluster.time.runFor(ms, isDone);
+    const interruption = findInterruption();
+    if (interruption !== undefined) throwBadRequest(`only a part of the time has passed, because ${interruption}`);
+    return until === undefined ? { text: '' } : await this.#executor.expect(until);
   }
 
   async close(): Promise<void> {
@@ -125,16 +153,20 @@ export class TestExecutor implements TestServerContext {
   }
 
   listCommands(): string {
-    return TEST_SERVER_COMMANDS.map(({ syntax, description }) => `${syntax.padEnd(28)}  ${description}`).join('\n');
+    return TEST_SERVER_COMMANDS.filter((command) => !COMMANDS.includes(command) || GUIDE_SYNTAX.test(command.syntax))
+      .map(({ syntax, description }) => `${syntax.replace(' n4 n5', '').padEnd(22)}  ${description}`)
+      .join('\n');
   }
 
   async reset(): Promise<void> {
     const neededSteps = Object.values(RESET_STEP_BY_ACTION);
     // With the clock stopped, virtual time jumps ahead whenever a request waits, so an election takes no real time.
     this.#cluster.time.control('stop');
+    this.#isResetting = true;
     try {
       for (const step of RESET_STEPS) if (neededSteps.includes(step)) await this.#resetSteps[step]();
     } finally {
+      this.#isResetting = false;
       this.#executor = new Executor(this.#cluster, this);
     }
   }

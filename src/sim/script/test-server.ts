@@ -29,6 +29,8 @@ export interface TestServerOptions {
 
 /** How long `stop` waits for the responses to the last requests. */
 const LINGER_MS = 100;
+/** The real time after which the `run` commands of a script fail. The requests of clients wait while time is skipped. */
+const SCRIPT_REAL_MS_MAX = 20_000;
 
 /** A running test server, which keeps its ports open until {@link stop} is called. */
 export class TestServer {
@@ -39,6 +41,8 @@ export class TestServer {
   readonly #executor: TestExecutor;
   /** Settles when the last script is done. Scripts from several clients run one after the other. */
   #lastScript: Promise<unknown> = Promise.resolve();
+  /** The number of calls of {@link stop} and of scripts with `reset`. Each ends the `run` commands of all earlier scripts. */
+  #interruptionCount = 0;
 
   /**
    * Resolves once a leader is elected and all ports are open.
@@ -75,17 +79,23 @@ export class TestServer {
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {
-      lines = parseScript(script, TEST_SERVER_COMMANDS);
+      // Tests indent their string literals, whereas `parseScript` would skip indented lines as the output of an earlier run.
+      lines = parseScript(script.replaceAll(/^[^\S\n]+/gm, ''), TEST_SERVER_COMMANDS);
     } catch (error) {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
     }
-    const outcome = this.#lastScript.then(() => this.#performLines(lines));
+    if (lines.every(({ action }) => action === undefined))
+      return Promise.resolve({ kind: 'unreadable', text: 'The body has no command: "help" lists the commands' });
+    if (lines.some(({ action }) => action?.kind === 'reset')) this.#interruptionCount += 1;
+    const interruptionCount = this.#interruptionCount;
+    const outcome = this.#lastScript.then(() => this.#performLines(lines, interruptionCount));
     this.#lastScript = outcome;
     return outcome;
   }
 
   async stop(): Promise<void> {
+    this.#interruptionCount += 1;
     await Promise.all(this.#servers.map((server) => server.close(LINGER_MS)));
     await this.#executor.close();
     await this.cluster.stop();
@@ -97,7 +107,13 @@ export class TestServer {
     name: firstMemberName,
     progressMs: progressIntervalMs,
   }: TestServerOptions): Promise<void> {
-    const proxy = this.cluster.createProxy();
+    const isDown = (): boolean => this.#executor.isDown;
+    this.cluster.onEvent(({ kind }) => {
+      if (kind !== 'down' || !isDown()) return;
+      for (const server of this.#servers) server.disconnectClients();
+      this.#executor.requestFaults.failDelayedRequests();
+    });
+    const proxy = this.cluster.createProxy(isDown);
     const service = this.#executor.wrap({
       get summary() {
         return proxy.summary;
@@ -110,7 +126,8 @@ export class TestServer {
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressIntervalMs,
-        runScript: (script, done) => void this.#runAndRespond(script, done),
+        isDown,
+        runScript: (script, onDone) => void this.run(script).then(onDone),
         scheduleEvery: (ms, run) => this.cluster.time.runEvery(ms, run, false),
       },
     });
@@ -121,22 +138,24 @@ export class TestServer {
     }
   }
 
-  async #runAndRespond(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
-    done(await this.run(script));
-  }
-
-  async #performLines(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {
+  async #performLines(lines: readonly ScriptLine[], interruptionCount: number): Promise<ScriptOutcome> {
+    const deadlineMs = performance.now() + SCRIPT_REAL_MS_MAX;
+    const findInterruption = (): string | undefined => {
+      if (this.#interruptionCount > interruptionCount) return 'the store was reset or stopped';
+      if (performance.now() < deadlineMs) return undefined;
+      return `a request may take ${SCRIPT_REAL_MS_MAX / 1000} s of real time: end the faults first, or use "expire"`;
+    };
     const responses: string[] = [];
     for (const { number, action } of lines) {
       if (action === undefined) continue;
       try {
-        const { text } = await this.#executor.perform(action);
+        const { text } = await this.#executor.perform(action, findInterruption);
         responses.push(text === '' ? 'ok' : text);
       } catch (error) {
         responses.push(`line ${number}: ${getErrorMessage(error)}`);
         return { kind: 'failed', text: responses.join('\n') };
       }
     }
-    return { kind: 'ok', text: responses.length === 0 ? 'ok' : responses.join('\n') };
+    return { kind: 'ok', text: responses.join('\n') };
   }
 }

@@ -51,6 +51,8 @@ interface ProxyOptions {
   readonly clients: VirtualClients;
   /** Lists the nodes that can respond, which are those that are not down or frozen and whose disk has not failed. */
   readonly listWorkingNodes: () => readonly NodeSummary[];
+  /** Whether no node is running. Requests and watches then fail instead of waiting for a leader. */
+  readonly isDown: () => boolean;
   /** Whether all nodes have lost their data, so that the revisions will start over. */
   readonly isWiped: () => boolean;
   /** Begins a backup at a node. It returns undefined if the node is down. */
@@ -135,7 +137,8 @@ export class ClusterProxy implements NodeService {
     const nodeWatch = ENDED_WATCH;
     const watch: OpenWatch = { request, onEvent, node: 0, nodeWatch, position: undefined, isListenerReady: true };
     this.#watches.add(watch);
-    this.#attach(watch, this.#selectNode());
+    if (this.#options.isDown()) this.rerouteToLeader();
+    else this.#attach(watch, this.#selectNode());
     return {
       get revision() {
         return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.nodeWatch.revision;
@@ -163,7 +166,9 @@ export class ClusterProxy implements NodeService {
 
   /** Moves requests and watches to the leader. It must be called after each event of the cluster. */
   rerouteToLeader(): void {
-    const { clock, isWiped } = this.#options;
+    const { clock, isDown, isWiped } = this.#options;
+    // The last event of an outage is a restart, which an election follows.
+    if (isDown()) this.#gracePeriodEndMs = clock.nowMs() + ELECTION_GRACE_MS;
     if (isWiped()) this.#highestRevision = 0;
     this.#selectNode();
     if (this.#pendingRequests.size + this.#watches.size === 0) return;
@@ -172,6 +177,7 @@ export class ClusterProxy implements NodeService {
     clock.runClientCode(() =>
       clock.runSoon(() => {
         this.#retry();
+        if (isDown()) for (const watch of this.#watches) if (this.#watches.delete(watch)) watch.onEvent(ALL_DOWN_REPLY);
         const leader = this.#leader;
         for (const watch of this.#watches) if (leader !== 0 && watch.node !== leader) this.#attach(watch, leader);
       }),
@@ -224,6 +230,7 @@ export class ClusterProxy implements NodeService {
   /** Sends the request to the node, unless the request has to wait for a leader. */
   #send(pending: PendingRequest, node: number): void {
     const { request } = pending;
+    if (this.#options.isDown()) return this.#finish(pending, ALL_DOWN_REPLY);
     if (canServeLocally(request)) {
       if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastSummary.revision < this.#highestRevision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);

@@ -352,8 +352,9 @@ export class VirtualCluster implements InteractiveCluster {
    * Creates a service that routes each request to a working node. The service stays available when any minority of the nodes
    * fails.
    */
-  createProxy(): NodeService {
+  createProxy(isDown: () => boolean): NodeService {
     const proxy = new ClusterProxy({
+      isDown,
       clock: this.#clock,
       clients: this.#clients,
       listWorkingNodes: () =>

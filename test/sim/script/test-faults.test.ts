@@ -24,8 +24,7 @@ beforeAll(async () => {
     listen: [{ host: '127.0.0.1', port: 0 }],
   });
   port = Number(at(store.addresses, 0).split(':')[1]);
-  client = new GrpcClient(port);
-  client.socket.setNoDelay();
+  reconnect();
 });
 afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) cleanup();
@@ -36,8 +35,17 @@ afterAll(async () => {
   await store.stop();
 });
 
+function reconnect(): void {
+  client = new GrpcClient(port);
+  client.socket.setNoDelay();
+}
+
 async function run(script: string): Promise<void> {
   expect(await store.run(script)).toMatchObject({ kind: 'ok' });
+  if (store.cluster.nodes.some(({ state }) => state !== 'crashed')) return;
+  // The server has ended all connections.
+  client.close();
+  reconnect();
 }
 
 function toBase64(text: string): string {
@@ -176,6 +184,7 @@ describe('watches', () => {
   });
 
   test('that the lock service uses internally are not affected by faults', async () => {
+    await openWatch();
     const { key } = Object(at((await lock()).responses, 0));
     const revision = await readRevision();
     const waiter = lock();
@@ -240,7 +249,7 @@ describe('requests', () => {
 });
 
 test('"help" lists the commands, an unknown command refers to "help", and invalid arguments show the correct usage', async () => {
-  expect((await store.run('help')).text.split('\n')).toHaveLength(TEST_SERVER_COMMANDS.length);
+  expect((await store.run('help')).text).toMatch(/^fail 3 +fail the next/m);
   for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
     expect((await store.run(command)).text).toMatch(/"help" lists/);
   for (const command of ['fail 0', 'fail x', 'delay 3', 'delay 1 0s', 'compact 0', 'lose it', 'fail 1 a b'])
@@ -265,9 +274,10 @@ describe('reset', () => {
     'deliver next': 'hold\nrun 1s\ndeliver next',
     'duplicate append n1>n2': 'hold\nrun 1s\nduplicate next',
     'expire x': 'expire 7',
+    'restart all': 'crash n1\nrestart all',
   };
   const commands = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPT_BY_EXAMPLE[syntax] ?? syntax).filter(
-    (command) => !command.startsWith('expect ') && command !== 'compact 42',
+    (command) => !command.startsWith('expect ') && !['compact 42', 'disconnect watches'].includes(command),
   );
 
   test.each([

@@ -95,7 +95,7 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
   },
 );
 
-test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 | n2 | n3'])(
+test.each(['crash n1\ncrash n2', 'partition n1 | n2 | n3'])(
   'after the commands %j, calls fail as in etcd and a watch waits for a majority',
   async (fault) => {
     const { address, client, run, put, watch } = await startStore();
@@ -108,7 +108,7 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
     expect(timedOutPut).toMatchObject({ code: 14, message: 'etcdserver: request timed out' });
     const health = await fetch(`http://${address}/health`);
     expect(await health.json()).toEqual({ health: 'false', reason: 'RAFT NO LEADER' });
-    const body = 'heal\nrestart all\nrun until leader';
+    const body = `${fault.startsWith('crash') ? 'restart all' : 'heal'}\nrun until leader`;
     expect((await fetch(`http://${address}/do`, { method: 'POST', body })).status).toBe(200);
     const listLaterVersions = watch();
     await put();

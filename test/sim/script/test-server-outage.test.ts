@@ -1,0 +1,185 @@
+/** Tests that the test server is down while no node runs, and that it says `ok` only for commands that it has executed. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect as connectHttp2 } from 'node:http2';
+import { connect as dial } from 'node:net';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { connect } from '../../../src/client/connect.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
+import { sendLine, until } from '../../cluster/support.ts';
+import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+
+/** The key "a" in base64. */
+const KEY = 'YQ==';
+const UNAVAILABLE = 14;
+const WATCH_BODY = JSON.stringify({ create_request: { key: KEY } });
+
+async function startStore(nodes = 3) {
+  const listen = [{ host: '127.0.0.1', port: 0 }];
+  const store = await TestServer.start({ nodes, seed: 1, isTimeStopped: true, listen });
+  onTestFinished(() => store.stop());
+  const address = at(store.addresses, 0);
+  const port = Number(address.split(':')[1]);
+  const run = async (script: string): Promise<void> =>
+    expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
+  const post = (path: string, body: string | Uint8Array) => fetch(`http://${address}${path}`, { method: 'POST', body });
+  const openGrpc = (): GrpcClient => {
+    const client = new GrpcClient(port);
+    onTestFinished(() => client.close());
+    return client;
+  };
+  const openSocket = (text: string) => {
+    const connection = { socket: dial(port, '127.0.0.1').setEncoding('utf8'), received: '' };
+    connection.socket.on('data', (chunk: string) => (connection.received += chunk)).on('error', () => undefined);
+    connection.socket.write(text);
+    onTestFinished(() => void connection.socket.destroy());
+    return connection;
+  };
+  return { store, address, run, post, openGrpc, openSocket };
+}
+
+function formatPost(path: string, body: string): string {
+  return `POST ${path} HTTP/1.1\r\nHost: here\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+}
+
+test.each([
+  [3, 'crash n1\ncrash n2\ncrash n3\nrestart all'],
+  [3, 'power cut\nrestart all'],
+  [1, 'restart n1'],
+])('with %i nodes, %j ends the connections of every protocol', async (nodes, script) => {
+  const { store, run, post, openGrpc, openSocket } = await startStore(nodes);
+  await run('set a 1');
+  const client = openGrpc();
+  const silent = openSocket('');
+  const watches = [openSocket('{"Watch":{"prefix":"a"}}\n'), openSocket(formatPost('/v3/watch', WATCH_BODY))];
+  await client.call('/v3lockpb.Lock/Lock', { name: 'bA==' });
+  const waiter = openSocket(formatPost('/v3/lock/lock', '{"name":"bA=="}'));
+  await until('the lock has a waiter', () => store.cluster.view().nodes.every(({ status }) => status?.keys === 3));
+  await until('the watches are created', () => watches.every(({ received }) => received.includes('revision')));
+  await run(script);
+  await until('all connections have ended', () =>
+    [client, silent, waiter, ...watches].every(({ socket }) => socket.closed),
+  );
+  expect(await (await post('/v3/kv/range', `{"key":"${KEY}"}`)).json()).toMatchObject({ kvs: [{ value: 'MQ==' }] });
+});
+
+test('while no node runs, every request but a script fails at once, and uses up no fault', async () => {
+  const { store, address, run, post, openGrpc } = await startStore();
+  await run('fail 1\npower cut');
+  const beforeMs = store.cluster.time.nowMs();
+  const client = openGrpc();
+  for (const method of ['KV/Put', 'KV/Range', 'Watch/Watch', 'Lease/LeaseKeepAlive', 'Maintenance/Alarm'])
+    expect(await client.call(`/etcdserverpb.${method}`, {}), method).toMatchObject({ code: UNAVAILABLE });
+  expect((await post('/v3/watch', WATCH_BODY)).status).toBe(503);
+  for (const path of ['version', 'health', 'livez', 'readyz', 'metrics'])
+    expect((await fetch(`http://${address}/${path}`)).status, path).toBe(503);
+  for (const request of [{ Set: { key: 'a', value: '1' } }, { Watch: { prefix: 'a' } }])
+    expect(await sendLine(address, request)).toMatchObject({ code: 'unavailable' });
+  expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
+  expect((await post('/do', 'restart all')).status).toBe(200);
+  const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY }, { hasleader: 'true' });
+  expect((await put()).message).toMatch(/the test injected a failure/);
+  expect(await put()).toMatchObject({ code: 0 });
+});
+
+test.each(['delay 1 1m', 'run\npartition n1 | n2 | n3'])(
+  'a write that waits after %j is not applied after a restart of the store',
+  async (fault) => {
+    const { store, run, openSocket } = await startStore();
+    await run(`set b 1\n${fault}`);
+    const { socket } = openSocket('{"Set":{"key":"a","value":"1"}}\n');
+    await once(socket, 'connect');
+    // The server reads this later connection after the write.
+    await sendLine(at(store.addresses, 0), 'Status');
+    expect((await store.run('power cut\nrestart all\nheal\nrun 2m\nget a')).text).toMatch(/no such key$/);
+  },
+);
+
+test('a connection that has carried a script survives an outage, but its watches and waiting locks do not', async () => {
+  const { store, address, run, post, openSocket } = await startStore();
+  const http1 = openSocket(formatPost('/do', 'stop') + formatPost('/v3/watch', WATCH_BODY));
+  await until('the watch is created', () => http1.received.includes('created'));
+  await post('/v3/lock/lock', '{"name":"bA=="}');
+  const waiter = openSocket(formatPost('/do', 'stop') + formatPost('/v3/lock/lock', '{"name":"bA=="}'));
+  await until('the lock has a waiter', () => store.cluster.view().nodes.every(({ status }) => status?.keys === 2));
+  const http2 = connectHttp2(`http://${address}`);
+  onTestFinished(() => http2.destroy());
+  const send = (path: string, body: string) => http2.request({ ':method': 'POST', ':path': path }).end(body);
+  const watch = send('/v3/watch', WATCH_BODY);
+  await once(watch, 'data');
+  const watchEnded = once(watch, 'end');
+  expect(String(await once(send('/do', 'power cut'), 'data'))).toBe('ok\n');
+  await watchEnded;
+  await until('the watch has ended', () => http1.received.includes('"code":14'));
+  await until('the lock has failed', () => waiter.received.includes('"code":14'));
+  http1.socket.write(formatPost('/do', 'restart all\nrun until leader'));
+  await until('the script has run', () => http1.received.includes('Yes: leader'));
+  await run('expect leader');
+});
+
+test('the native client reconnects after a restart of the store', async () => {
+  const { address, run } = await startStore();
+  const client = await connect(address);
+  onTestFinished(() => client.close());
+  await client.increment('n');
+  await run('power cut\nrestart all');
+  expect(await client.increment('n')).toBe(2);
+});
+
+test('a connection survives a `reset` that restarts all nodes', async () => {
+  const { run, openGrpc } = await startStore();
+  const client = openGrpc();
+  await client.call('/etcdserverpb.KV/Put', { key: KEY });
+  await run('disk n1 full\ndisk n2 full\ndisk n3 full\nreset');
+  expect(await client.call('/etcdserverpb.KV/Put', { key: KEY })).toMatchObject({ code: 0 });
+});
+
+test('indented lines are commands, and a body without a command is invalid', async () => {
+  const { store, post } = await startStore();
+  expect(await (await post('/do', '\r\n\t# A comment\r\n    crash n1\r\n\t crash n2\n  ')).text()).toBe('ok\nok\n');
+  expect(store.cluster.nodes.map(({ state }) => state)).toEqual(['crashed', 'crashed', 'running']);
+  expect(await (await post('/do', '\n\n  crahs n3')).text()).toMatch(/^line 3: There is no command/);
+  for (const body of ['', ' \n', '# crash n3', Uint8Array.of(0xff)]) expect((await post('/do', body)).status).toBe(400);
+});
+
+test.each([
+  ['restart all', /no node is crashed/],
+  ['disconnect watches', /no watch is open/],
+  ['run 999999999w', /at most ten years/],
+])('%j fails if it cannot have its effect', async (script, reason) => {
+  const { store, run } = await startStore();
+  expect(await store.run(script)).toEqual({ kind: 'failed', text: expect.stringMatching(reason) });
+  await run('set a 1');
+});
+
+test.each([
+  ['a reset', /was reset/, (store: TestServer) => store.run('reset')],
+  ['the end of the server', /or stopped/, (store: TestServer) => store.stop()],
+  [
+    'its limit of real time',
+    /20 s of real time/,
+    () => {
+      const now = performance.now.bind(performance);
+      const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() + 20_000);
+      onTestFinished(() => spy.mockRestore());
+    },
+  ],
+])('a long run fails at %s', async (_, reason, interrupt) => {
+  const { store, run } = await startStore();
+  // With a node down, the leader sends heartbeats all the time.
+  await run('crash n1');
+  const beforeMs = store.cluster.time.nowMs();
+  const outcome = store.run('run 100w\nrun 100w');
+  await until('the run has begun', () => store.cluster.time.nowMs() > beforeMs + 1000);
+  await interrupt(store);
+  expect(await outcome).toEqual({ kind: 'failed', text: expect.stringMatching(reason) });
+});
+
+test('"help" lists only commands that the guide describes', async () => {
+  const { store } = await startStore();
+  const guide = readFileSync(new URL('../../../src/sim/script/README.md', import.meta.url), 'utf8');
+  const names = (await store.run('help')).text.split('\n').map((line) => /^[a-z]+(?: [a-z]{3,})?/.exec(line)?.[0]);
+  expect(names).toContain('power cut');
+  expect(names.filter((name) => !guide.includes(`\`${name}`))).toEqual([]);
+});
