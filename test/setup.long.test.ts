@@ -1,7 +1,7 @@
 /** Tests how the launchers prepare a clone. A small script stands in for npm; .ci/first-command.mjs uses the real one. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -78,7 +78,10 @@ test.each(['SIGINT', 'SIGKILL'])('an installation that %s has interrupted is rep
 });
 
 test('an installation that outlives its launcher is awaited', async () => {
-  process.kill((await launchAndHold()).pid, 'SIGKILL');
+  const first = await launchAndHold();
+  // The launcher can add the installation to the lock only after starting it, because it needs the process id.
+  await expect.poll(() => readdirSync(join(clone, 'dist/.setup'))).toHaveLength(2);
+  process.kill(first.pid, 'SIGKILL');
   const second = launch();
   await expect.poll(() => second.output.stderr).toContain('Waiting');
   rmSync(join(clone, 'hold'));
