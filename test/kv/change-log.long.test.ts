@@ -43,7 +43,7 @@ function toChange({ key, revision, keyValue, previous }: ModelEvent, compactedRe
     lease: 0n,
     value: EMPTY_VALUE,
   };
-  const hasPrevious = previous !== undefined && revision >= compactedRevision;
+  const hasPrevious = previous !== undefined && revision > compactedRevision;
   return { ...(keyValue ?? tombstone), ...(hasPrevious ? { previous } : {}) };
 }
 
