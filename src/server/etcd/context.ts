@@ -42,6 +42,8 @@ export interface Output<Res> extends Caller {
   whenSent(callback: () => void): void;
   /** Whether the call has ended, so that the client no longer waits. */
   readonly isEnded: boolean;
+  /** Whether the client has asked that the call fail if the node has no leader. */
+  readonly needsLeader?: boolean;
   send(message: DeepPartial<Res>): void;
   /**
    * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a message with

@@ -5,7 +5,9 @@ import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { NO_LEADER } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
+import { LONG } from '../../support/long.ts';
 import { openRawConnection } from '../raw-connection.ts';
 import { StoreService } from './store-service.ts';
 
@@ -26,6 +28,7 @@ interface StreamingPost {
   readonly body: { write(text: string): unknown; end(): unknown };
   /** Returns the lines of the response so far. */
   readonly lines: () => readonly string[];
+  readonly getText: () => string;
   readonly hasEnded: () => boolean;
 }
 
@@ -34,23 +37,29 @@ function collectLines(response: Readable): Omit<StreamingPost, 'body'> {
   let isEnded = false;
   response.setEncoding('utf8').on('data', (part: string) => (text += part));
   response.on('end', () => (isEnded = true)).on('error', () => undefined);
-  return { lines: () => text.split('\n').slice(0, -1), hasEnded: () => isEnded };
+  return { lines: () => text.split('\n').slice(0, -1), getText: () => text, hasEnded: () => isEnded };
 }
 
-function postOverHttp1(path: string): StreamingPost {
+function postOverHttp1(path: string, headers = {}): StreamingPost {
   let collector: Omit<StreamingPost, 'body'> | undefined;
-  const body = requestHttp1({ port: server.port, host: '127.0.0.1', path, method: 'POST' });
+  const body = requestHttp1({ port: server.port, host: '127.0.0.1', path, method: 'POST', headers });
   body.on('response', (response) => (collector = collectLines(response))).on('error', () => undefined);
-  return { body, lines: () => collector?.lines() ?? [], hasEnded: () => collector?.hasEnded() ?? false };
+  return {
+    body,
+    lines: () => collector?.lines() ?? [],
+    getText: () => collector?.getText() ?? '',
+    hasEnded: () => collector?.hasEnded() ?? false,
+  };
 }
 
-function postOverHttp2(path: string): StreamingPost {
+function postOverHttp2(path: string, headers = {}): StreamingPost {
   const session = connectHttp2(`http://127.0.0.1:${server.port}`).on('error', () => undefined);
-  const body = session.request({ ':method': 'POST', ':path': path }, { endStream: false });
+  const body = session.request({ ':method': 'POST', ':path': path, ...headers }, { endStream: false });
   body.on('close', () => session.close());
   return { body, ...collectLines(body) };
 }
 
+const REQUIRE_LEADER = { 'Grpc-Metadata-hasleader': 'true' };
 const RENEWAL_RESPONSE = /"ID":"5","TTL":"60"/;
 
 describe.each([
@@ -101,6 +110,44 @@ describe.each([
     body.end();
     await new Promise((resolve) => void setTimeout(resolve, 350));
     expect(hasEnded()).toBe(false);
+  });
+
+  test('a call that requires a leader is refused by a node that knows none', async () => {
+    service.leader = 0;
+    for (const [path, text] of [
+      ['/v3/watch', '{"create_request":{"key":"YQ=="}}'],
+      ['/v3/kv/put', '{"key":"YQ=="}'],
+    ] as const) {
+      const { body, hasEnded, getText } = post(path, REQUIRE_LEADER);
+      body.write(text);
+      body.end();
+      await expect.poll(hasEnded).toBe(true);
+      expect(JSON.parse(getText())).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
+    }
+    expect(service.requests).toEqual([]);
+  });
+
+  test('only a watch that requires a leader ends when the leader is lost', LONG, async () => {
+    const [plain, strict] = [post('/v3/watch'), post('/v3/watch', REQUIRE_LEADER)];
+    for (const { body, lines } of [plain, strict]) {
+      body.write('{"create_request":{"key":"YQ=="}}');
+      await expect.poll(lines).toHaveLength(1);
+    }
+    service.leader = 0;
+    await expect.poll(strict.hasEnded, { timeout: 20_000 }).toBe(true);
+    expect(strict.lines()[1]).toContain('etcdserver: no leader');
+    expect(plain.hasEnded()).toBe(false);
+  });
+
+  test('a watch that requires a leader gets that error when its node is cut off', async () => {
+    const { body, lines, hasEnded } = post('/v3/watch', REQUIRE_LEADER);
+    body.write('{"progress_request":{}}');
+    await expect.poll(lines).toHaveLength(1);
+    service.leader = 0;
+    service.isolationError = NO_LEADER;
+    body.write('{"create_request":{"key":"YQ=="}}');
+    await expect.poll(hasEnded).toBe(true);
+    expect(lines().at(-1)).toContain('etcdserver: no leader');
   });
 
   test.each([

@@ -4,6 +4,7 @@ import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import type { Operation } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type {
+  ErrorReply,
   NodeSummary,
   NodeService,
   Reply,
@@ -25,6 +26,7 @@ export class StoreService implements NodeService {
   readonly requests: Request[] = [];
   readonly submitOptions: SubmitOptions[] = [];
   leader = 1;
+  isolationError: ErrorReply | undefined;
   /** If this hook returns a reply, the client gets that reply, and the store does not execute the request. */
   intercept: (request: Request) => Reply | undefined = () => undefined;
   /** Decides when a reply is delivered. By default it is delivered before `submit` returns. */
@@ -33,7 +35,7 @@ export class StoreService implements NodeService {
     machine: this.machine,
     wake: () => this.#scheduleWatchDelivery(),
     historyRevisions: 1000,
-    findIsolationError: () => undefined,
+    findIsolationError: () => this.isolationError,
   });
 
   get summary(): NodeSummary {

@@ -489,9 +489,7 @@ describe('a watch', () => {
 });
 
 test.each([
-  { start: -1, compacted: 0, events: ['a@3'], reportedCompactRevision: undefined },
-  { start: -2, compacted: 0, events: [], reportedCompactRevision: -1 },
-  { start: -1, compacted: 1, events: [], reportedCompactRevision: 1 },
+  { start: 1, compacted: 2, events: [], reportedCompactRevision: 2 },
   { start: 0, compacted: 2, events: ['a@3'], reportedCompactRevision: undefined },
   { start: 1, compacted: 0, events: ['a@2', 'a@3'], reportedCompactRevision: undefined },
 ])('a watch from revision $start after a compaction at $compacted behaves as it does in etcd', (testCase) => {
@@ -504,4 +502,14 @@ test.each([
   store.runUntilIdle();
   expect(client.listEvents(0)).toEqual(testCase.events);
   expect(client.responses.find(({ canceled }) => canceled)?.compact_revision).toBe(testCase.reportedCompactRevision);
+});
+
+test.each([-1, -2])('a watch from revision %i is refused as compacted, even before any compaction', (start) => {
+  const store = new FakeWatchService();
+  const client = new Client(store);
+  client.createWatch({ key: 'a', start_revision: start });
+  store.put('a');
+  store.runUntilIdle();
+  const reason = 'etcdserver: mvcc: required revision has been compacted';
+  expect(client.responses).toMatchObject([{ watch_id: -1, created: true, canceled: true, cancel_reason: reason }]);
 });
