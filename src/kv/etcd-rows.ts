@@ -9,7 +9,7 @@ import { bigInteger, latin1, natural, clampedInteger, struct } from '../lib/code
 import { throwBadRequest } from '../lib/errors.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
-import { REGULAR_LEASE_ID_MIN } from './operation.ts';
+import { LOW_LEASE_ID_END } from './operation.ts';
 
 /** A row of etcd's database. It may share its memory with other rows. */
 export interface EtcdRow {
@@ -56,10 +56,14 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
   for (let i = 0; i < 4; i++) bytes[offset + i] = integer >>> (24 - 8 * i);
 }
 
-export function encodeVersionRow(version: Version): EtcdRow {
+/** @param hasRegularLease whether the lease of the version is known to be a regular one */
+export function encodeVersionRow(version: Version, hasRegularLease = false): EtcdRow {
   const { key, revision, subRevision, lease } = version;
   const isTombstone = version.version === 0;
-  const isSingleKeyLease = lease < REGULAR_LEASE_ID_MIN;
+  // A version outlives its lease, so a single-key lease is recognized by its id, which derives from this or an earlier revision
+  // (`Store.nextChangeId`). The margin allows for large transactions.
+  const isSingleKeyLease =
+    !hasRegularLease && lease < LOW_LEASE_ID_END && LOW_LEASE_ID_END - lease < 4096n * BigInt(revision + 256);
   return {
     key: encodeRevisionKey(revision, subRevision, isTombstone),
     value: KEY_VALUE.encode(
@@ -68,17 +72,13 @@ export function encodeVersionRow(version: Version): EtcdRow {
   };
 }
 
-/** @param lease a lease whose id comes from {@link toEtcdLeaseId} */
 export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
   return { key: encodeBigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
-/**
- * Returns the id that a lease has in etcd. The negative id of a single-key lease is made positive, since etcd drops leases with
- * negative ids at startup.
- */
-export function toEtcdLeaseId(lease: bigint): bigint {
-  return lease < REGULAR_LEASE_ID_MIN ? -lease : lease;
+/** Returns the id that a single-key lease has in etcd. It is positive, since etcd 3.4 drops leases with negative ids at startup. */
+export function toEtcdLeaseId(singleKeyLease: bigint): bigint {
+  return BigInt.asIntN(64, -singleKeyLease);
 }
 
 /** Encodes an integer as eight big-endian bytes. */

@@ -169,7 +169,7 @@ function* collectLeases(
 ): Generator<undefined, readonly EtcdLease[]> {
   const etcdLeases: EtcdLease[] = [];
   for (const lease of leases) {
-    const id = toEtcdLeaseId(lease.id);
+    const id = lease.isSingleKey ? toEtcdLeaseId(lease.id) : lease.id;
     const remainingSeconds = Math.max(1, Math.ceil(table.remainingMs(lease) / 1000));
     etcdLeases.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
     if (etcdLeases.length % LEASES_PER_STEP === 0) yield undefined;
@@ -192,8 +192,10 @@ function buildBuckets(
   leases: readonly EtcdLease[],
   meta: readonly BoltKeyValue[],
 ): readonly BoltBucket[] {
+  // Single-key leases have positive ids here, so the negative ids are those of regular leases.
+  const regularIds = new Set(leases.map(({ id }) => id).filter((id) => id < 0n));
   const contentsByBucket: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
-    key: () => mapIterable(history.versions(), encodeVersionRow),
+    key: () => mapIterable(history.versions(), (version) => encodeVersionRow(version, regularIds.has(version.lease))),
     lease: () => mapIterable(leases, encodeLeaseRow),
     meta: () => meta,
   };

@@ -115,6 +115,20 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
     }
   });
 
+  test('keeps the ids of regular leases, even those that look like the ids of single-key leases', () => {
+    const { network, write } = startWithHistory(storage);
+    const ids = [-(2n ** 63n), -7n * 10n ** 18n, -(2n ** 62n) - 4097n];
+    for (const id of ids) {
+      write({ kind: 'leaseGrant', id, ttlSeconds: 60 });
+      write(createPut('low', '', id));
+    }
+    const file = readBackup(network.host(1).runningNode.openBackup());
+    const versions = Array.from(file.readBucket('key'), decodeVersionRow);
+    expect(versions.slice(-3).map(({ lease }) => lease)).toEqual(ids);
+    const leaseIds = Array.from(file.readBucket('lease'), (row) => decodeLeaseRow(row).id);
+    expect(leaseIds).toEqual(expect.arrayContaining([...ids, versions.at(-4)?.lease]));
+  });
+
   test('contains the leases with their remaining time, and the compacted revision', () => {
     const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });

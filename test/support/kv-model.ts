@@ -174,7 +174,7 @@ export class KvModel {
       return { kind: 'put', revision: this.#getPendingRevision(), previous, isConditionUnmet: true };
     // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
-    if (put.ignoreValue && decodeSingleKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
+    if (put.ignoreValue && decodeSingleKeyLeaseTtl(put) !== undefined && lease !== undefined) {
       // This put only renews the lease.
       lease.renewedAtIndex = this.#index;
       return { kind: 'put', revision: this.#getPendingRevision(), previous };
@@ -194,7 +194,7 @@ export class KvModel {
 
   /** Returns the lease id that the put names. If the put has a TTL instead, creates a single-key lease and returns its id. */
   #resolveLease({ lease }: Put): bigint {
-    const ttlMs = decodeSingleKeyLeaseTtl(lease);
+    const ttlMs = decodeSingleKeyLeaseTtl({ lease });
     if (ttlMs === undefined) return lease;
     // The id is derived from the revision and the number of the change within it, as in the real state machine.
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#pendingEvents.length);
@@ -257,7 +257,7 @@ export class KvModel {
 
   #checkPutAgainstStore(put: Put): void {
     if (!isConditionMet(put, at(this.#states, this.revision).get(put.key))) return;
-    const hasOwnLease = decodeSingleKeyLeaseTtl(put.lease) !== undefined;
+    const hasOwnLease = decodeSingleKeyLeaseTtl(put) !== undefined;
     if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease)) throw new RejectionError('leaseNotFound');
     const needsExistingKey = put.ignoreValue || put.ignoreLease;
     if (needsExistingKey && !at(this.#states, this.revision).has(put.key)) throw new RejectionError('keyNotFound');

@@ -5,13 +5,7 @@
  */
 // oxlint-disable-next-line no-restricted-imports -- only SHA-256 is used, which is deterministic
 import { createHash } from 'node:crypto';
-import {
-  encodeBigEndian,
-  toEtcdLeaseId,
-  decodeLeaseRow,
-  encodeRevisionKey,
-  decodeVersionRow,
-} from '../../kv/etcd-rows.ts';
+import { encodeBigEndian, decodeLeaseRow, encodeRevisionKey, decodeVersionRow } from '../../kv/etcd-rows.ts';
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, toLatin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
@@ -147,7 +141,7 @@ function* verifyHash(file: ReadableFile, path: string): Generator<ReadProgress, 
     throw createRestoreError(path, 'its SHA-256 is wrong');
 }
 
-/** Parses a record of the bucket `key`. @throws OxideError if its revisions, version or lease id are out of range */
+/** Parses a record of the bucket `key`. @throws OxideError if its revisions or version are out of range */
 function parseVersion(record: LocatedKeyValue): Version {
   const decoded = decodeVersionRow(record);
   const { revision, createRevision, version } = decoded;
@@ -157,7 +151,7 @@ function parseVersion(record: LocatedKeyValue): Version {
     throwBadRequest(
       `its revision is ${revision}, but it claims to be version ${version} of a key created at ${createRevision}`,
     );
-  return { ...decoded, lease: convertLeaseId(decoded.lease) };
+  return decoded;
 }
 
 function parseCompactedRevision({ value }: LocatedKeyValue): number {
@@ -165,15 +159,9 @@ function parseCompactedRevision({ value }: LocatedKeyValue): number {
   return revision > REVISION_MAX ? throwBadRequest('the compacted revision is out of range') : revision;
 }
 
-function convertLeaseId(id: bigint): bigint {
-  const etcdId = toEtcdLeaseId(id);
-  return BigInt.asIntN(64, etcdId) === etcdId ? etcdId : throwBadRequest(`its lease id ${id} is out of range`);
-}
-
 /** Reads the version at a location in the file. Its sub-revision is not preserved. */
 function readVersion(file: ReadableFile, { revision, offset, bytes }: KeyLocation): Version {
-  const version = decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
-  return { ...version, lease: toEtcdLeaseId(version.lease) };
+  return decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
 }
 
 /** Parses a record of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
@@ -183,7 +171,7 @@ function parseLease(record: LocatedKeyValue): SavedLease {
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const effectiveSeconds = remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
-  return { id: convertLeaseId(id), remainingTtlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
+  return { id, remainingTtlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
 }
 
 function parseRecord<T>(parse: (record: LocatedKeyValue) => T, record: LocatedKeyValue, path: string): T {

@@ -218,7 +218,8 @@ class RestoredStateBuilder {
         grantedTtlSeconds: 1,
       };
       const keys = this.#keysByLease.get(id) ?? new Set<string>();
-      lines.push(...formatLeaseLines({ id, ttlMs: 1000 * grantedTtlSeconds, renewedAtIndex: 0, expiresAtMs, keys }));
+      const ttlMs = 1000 * grantedTtlSeconds;
+      lines.push(...formatLeaseLines({ id, isSingleKey: false, ttlMs, renewedAtIndex: 0, expiresAtMs, keys }));
     }
     return lines;
   }

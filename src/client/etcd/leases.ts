@@ -42,7 +42,7 @@ export function assignLeases<O extends Operation | TxnStep>(operation: O): Lease
       },
     };
   }
-  const ttlMs = operation.kind === 'put' ? decodeSingleKeyLeaseTtl(operation.lease) : undefined;
+  const ttlMs = operation.kind === 'put' ? decodeSingleKeyLeaseTtl(operation) : undefined;
   if (ttlMs === undefined) return { grants: [], operation };
   const id = generateLeaseId();
   const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;

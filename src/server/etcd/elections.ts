@@ -2,16 +2,10 @@
  * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with keys and
  * leases themselves.
  */
-import {
-  REGULAR_LEASE_ID_MIN,
-  createDelete,
-  createLockTokenCompare,
-  createPut,
-  createTxn,
-} from '../../kv/operation.ts';
+import { createDelete, createLockTokenCompare, createLeasedPut, createTxn } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
-import { EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/etcd-errors.ts';
 import { NO_KEY, toLockServiceError } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { Observer, createLeaderQuery } from './observer.ts';
@@ -59,8 +53,7 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    if (lease < REGULAR_LEASE_ID_MIN) throw toLockServiceError(ETCD_ERROR_BY_REASON.leaseNotFound);
-    const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
+    const put = { ...createLeasedPut(key, value, lease), ignoreLease: lease === 0n };
     context.write(
       createTxn([createLockTokenCompare(key, rev)], [put]),
       wrapLockCaller(output),

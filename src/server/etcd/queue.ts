@@ -4,18 +4,17 @@
  * create the same keys and wait in the same queue.
  */
 import {
-  REGULAR_LEASE_ID_MIN,
   createDelete,
   createModRevisionCompare,
   createEmptyRangeCompare,
-  createPut,
+  createLeasedPut,
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
-import { EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /**
@@ -99,9 +98,8 @@ export class QueueWaiter implements Input<JoinRequest> {
    * lease, the key keeps its position.
    */
   #enqueue(name: string, lease: bigint, value: string): void {
-    if (lease < REGULAR_LEASE_ID_MIN) return this.#caller.fail(ETCD_ERROR_BY_REASON.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
-    const put = createPut(key, value, lease);
+    const put = createLeasedPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([createEmptyRangeCompare(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {

@@ -79,19 +79,20 @@ export class LockTracker {
     }
   }
 
-  #recordAcquisition({ key, lease }: Put, { holder, atMs }: Caller): void {
-    const ttlMs = decodeSingleKeyLeaseTtl(lease) ?? Infinity;
-    this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
+  #recordAcquisition(put: Put, { holder, atMs }: Caller): void {
+    const ttlMs = decodeSingleKeyLeaseTtl(put) ?? Infinity;
+    this.#heldLocks.set(put.key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
 
   /**
    * Handles an unconditional write to a key that may be a lock. A write by the holder renews the lock or sets its time to live.
    * After a write by another process, the key no longer counts as a lock.
    */
-  #recordRewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
+  #recordRewrite(put: Put, { holder, atMs }: Caller): void {
+    const { key, ignoreLease } = put;
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
-    const ttlMs = decodeSingleKeyLeaseTtl(lease) ?? Infinity;
+    const ttlMs = decodeSingleKeyLeaseTtl(put) ?? Infinity;
     if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
     else this.#heldLocks.delete(key);
   }

@@ -44,13 +44,16 @@ function createKeyValue(key: string, value: string, modRevision: number, overrid
   };
 }
 
+/** This id looks like that of a single-key lease. */
+const LOW_ID = -(2n ** 62n) - 4097n;
+
 /**
- * The sample data includes a binary key, and two keys with the same revision. The backup has a record for lease -7, but none for
+ * The sample data includes a binary key, and two keys with the same revision. The backup has a record for one lease, but none for
  * lease 99.
  */
 const KEY_VALUES = [
   createKeyValue('apple', 'red', 7, { createRevision: 3, version: 4 }),
-  createKeyValue('pear', 'green', 5, { lease: -7n }),
+  createKeyValue('pear', 'green', 5, { lease: LOW_ID }),
   createKeyValue('plum', 'blue', 5, { lease: 99n }),
   createKeyValue('\xff', '', 2),
 ];
@@ -74,10 +77,13 @@ function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
       value: toLatin1(value),
     })),
   ];
-  const lease = { id: -7n, ttlSeconds: 60, remainingSeconds: 42 };
+  const lease = { id: LOW_ID, ttlSeconds: 60, remainingSeconds: 42 };
   return encodeWithChecksum([
     { name: 'auth', keyValues: () => [{ key: encodeUtf8('authEnabled'), value: Uint8Array.of(1) }] },
-    { name: 'key', keyValues: () => versions.toSorted(compareRevisions).map(encodeVersionRow) },
+    {
+      name: 'key',
+      keyValues: () => versions.toSorted(compareRevisions).map((version) => encodeVersionRow(version, true)),
+    },
     { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
   ]);
 }
@@ -174,9 +180,9 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
         keyValues: KEY_VALUES,
         more: false,
       });
-      expect(runQuery(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
+      expect(runQuery(solo, { kind: 'leases' })).toMatchObject({ ids: [99n, LOW_ID] });
       const lease = { grantedTtlSeconds: 60, remainingMs: expect.closeTo(41_800, -3), keys: ['pear'] };
-      expect(runQuery(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
+      expect(runQuery(solo, { kind: 'leaseTimeToLive', id: LOW_ID, keys: true })).toMatchObject({ lease });
       expect(runQuery(solo, { ...ALL_KEYS_QUERY, revision: 8 })).toMatchObject({ reason: 'compacted' });
       expect(getLastWatchEvent(solo, 1000)).toMatchObject({ reason: 'compacted' });
       const replies = solo.submit(createWriteRequest(createPut('\xff', '')));

@@ -333,9 +333,8 @@ describe('data that only native clients can create', () => {
     expect(service.machine.get('')).toBe('own');
   });
 
-  test('neither a put nor a lease grant can use an id that is reserved for per-key leases', async () => {
-    const lease = String(encodeSingleKeyLeaseTtl(5000));
-    const put = { key: b64('a'), lease };
+  test('a lease id is never taken for a time to live', async () => {
+    const put = { key: b64('a'), lease: String(encodeSingleKeyLeaseTtl(5000)) };
     for (const [path, request] of [
       ['KV/Put', put],
       ['KV/Txn', { success: [{ request_put: put }] }],
@@ -344,11 +343,28 @@ describe('data that only native clients can create', () => {
         code: 5,
         message: 'etcdserver: requested lease not found',
       });
-    expect(await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: lease, TTL: 5 })).toMatchObject({
-      code: 9,
-    });
   });
 });
+
+test.each([-(2n ** 63n), encodeSingleKeyLeaseTtl(5000), -7n * 10n ** 18n, -(2n ** 62n) - 1n, 2n ** 63n - 1n])(
+  'the lease %s serves keys, locks and elections, and outlives its keys',
+  async (id) => {
+    const lease = String(id);
+    const key = b64('c');
+    expect(await callMethod(client, 'LeaseGrant', { ID: lease, TTL: 600 })).toMatchObject({ ID: lease });
+    await callMethod(client, 'Put', { key, lease });
+    await callMethod(client, 'DeleteRange', { key });
+    await callMethod(client, 'Txn', { success: [{ request_put: { key, lease } }] });
+    expect(await callMethod(client, 'Range', { key })).toMatchObject({ kvs: [{ lease }] });
+    await callMethod(client, 'Lock', { name: b64('lock'), lease });
+    const leader = getValueAtPath(await callMethod(client, 'Campaign', { name: b64('vote'), lease }), 'leader');
+    await callMethod(client, 'Proclaim', { leader, value: b64('x') });
+    expect(service.machine.leases.get(id)?.keys.size).toBe(3);
+    expect(await callMethod(client, 'HashKV', {})).toHaveProperty('hash');
+    await callMethod(client, 'LeaseRevoke', { ID: lease });
+    expect(service.machine.store.keyCount).toBe(2);
+  },
+);
 
 describe('calls', () => {
   test('a lease id that the node generates is a safe integer in JSON', async () => {

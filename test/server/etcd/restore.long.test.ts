@@ -47,7 +47,7 @@ async function readContents(client: GrpcClient, lastRevision: number): Promise<r
     await recordCall('Range', { ...ALL_KEYS, revision });
   for (const revision of [COMPACT_REVISION + 1, 90, lastRevision]) await recordCall('HashKV', { revision });
   const { leases } = asFields(await callMethod(client, 'LeaseLeases'));
-  // etcd lists leases in a different order.
+  // A restored etcd restarts the TTLs of its leases, which changes their order.
   responses.push(Array.isArray(leases) && new Set(leases.map((lease) => asFields(lease)['ID'])));
   for (const ID of [11, 12]) {
     const { grantedTTL, TTL, keys } = asFields(await callMethod(client, 'LeaseTimeToLive', { ID, keys: true }));

@@ -32,7 +32,7 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
       const rejection = { kind: 'rejected', reason, revision, compactedRevision: 0 } as const;
       return { kind: 'done', index: 1, result: rejection };
     }
-    expiryMsByKey.set(key, nowMs + (decodeSingleKeyLeaseTtl(lease) ?? 0) * ttlFraction);
+    expiryMsByKey.set(key, nowMs + (decodeSingleKeyLeaseTtl({ lease }) ?? 0) * ttlFraction);
     return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {

@@ -1,0 +1,50 @@
+/** Regular leases may have any id, without any change to the results of older log entries and snapshots. */
+import { expect, test } from 'vitest';
+import { decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
+import { type Operation, createDelete, createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+
+/** The id that a single-key lease gets in an empty store. */
+const FIRST_SINGLE_KEY_ID = -(2n ** 62n) - 4097n;
+
+function apply(machine: StateMachine, operation: Operation): unknown {
+  return machine.apply(machine.appliedIndex + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
+}
+
+test('an entry from the time when low ids were reserved is still rejected', () => {
+  // This grants the lease -2^63 for 60 seconds.
+  const entry = Uint8Array.from(Buffer.from('15001500000000000000803c00000000000000', 'hex'));
+  expect(new StateMachine(new MemoryEngine()).apply(1, entry)).toMatchObject({ result: { reason: 'leaseExists' } });
+  expect(Uint8Array.from(encodeCommand(decodeCommand(entry)))).toEqual(entry);
+});
+
+test('a regular lease and a single-key lease with neighboring ids keep their kinds in a snapshot', () => {
+  const engine = new MemoryEngine();
+  const original = new StateMachine(engine);
+  apply(original, { kind: 'leaseGrant', id: FIRST_SINGLE_KEY_ID, ttlSeconds: 60 });
+  apply(original, createPut('own', '', encodeSingleKeyLeaseTtl(5000)));
+  apply(original, createPut('regular', '', FIRST_SINGLE_KEY_ID));
+  const machine = new StateMachine(engine);
+  machine.restore(original.appliedIndex, original.formatStateLines());
+  expect(machine.leases.count).toBe(2);
+  // This put would renew a single-key lease. A regular lease must keep its time to live.
+  apply(machine, { ...createPut('regular', '', encodeSingleKeyLeaseTtl(1)), ignoreValue: true });
+  for (const key of ['own', 'regular']) apply(machine, createDelete(key));
+  expect([...machine.leases.values()]).toMatchObject([{ id: FIRST_SINGLE_KEY_ID, ttlMs: 60_000 }]);
+});
+
+test('leases are listed by expiry, and then in the order of their grants and renewals', () => {
+  const machine = new StateMachine(new MemoryEngine());
+  const checkpoint = (clockMs: number): unknown =>
+    apply(machine, { kind: 'leaseClock', clockMs, leaderAppliedIndex: machine.appliedIndex });
+  for (const id of [5n, 9n, 2n]) apply(machine, { kind: 'leaseGrant', id, ttlSeconds: 60 });
+  apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 50 });
+  apply(machine, { kind: 'leaseKeepAlive', id: 5n });
+  expect(machine.leases.ids()).toEqual([7n, 9n, 2n, 5n]);
+  checkpoint(1000);
+  expect(machine.leases.ids()).toEqual([7n, 9n, 2n, 5n]);
+  checkpoint(21_000);
+  apply(machine, { kind: 'leaseKeepAlive', id: 7n });
+  expect(machine.leases.ids()).toEqual([9n, 2n, 5n, 7n]);
+});
