@@ -54,7 +54,7 @@ const CLUSTER_VALIDATORS: OptionValidators<ClusterOptions> = {
   autoRestart: expectBoolean,
   snapshotEntries: expectNatural(1),
   memtableBytes: expectNatural(4096),
-  historyRevisions: expectNatural(0),
+  historyRevisions: expectNatural(1),
 };
 
 const CERTIFICATE_VALIDATORS: OptionValidators<Certificates> = {

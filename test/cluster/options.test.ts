@@ -14,6 +14,7 @@ import {
 test.each([
   ['{"nodes":"3"}', 'Cluster.start(): nodes is "3", expected a whole number from 1 to 9'],
   ['{"nodes":0}', 'Cluster.start(): nodes is 0, expected a whole number from 1 to 9'],
+  ['{"historyRevisions":0}', /^Cluster.start\(\): historyRevisions is 0, expected a whole number/],
   ['{"nodes":2.5}', 'Cluster.start(): nodes is 2.5, expected a whole number from 1 to 9'],
   ['{"nodes":null}', 'Cluster.start(): nodes is null, expected a whole number from 1 to 9'],
   ['{"engine":"lms"}', 'Cluster.start(): engine is "lms", expected "memory" or "lsm"'],
