@@ -38,7 +38,7 @@ class Replica {
   readonly machine: StateMachine;
   skippedVersionCount = 0;
   readonly #lsm: LsmStore | undefined;
-  readonly #engine: VersionEngine;
+  readonly engine: VersionEngine;
 
   constructor(kind: (typeof ENGINES)[number]) {
     this.#lsm = kind === 'lsm' ? new LsmStore({ fs: newDisk(), directory: DIRECTORY }) : undefined;
@@ -49,7 +49,7 @@ class Replica {
         this.skippedVersionCount += 1;
         onSkip?.(version);
       });
-    this.#engine = engine;
+    this.engine = engine;
     this.machine = new StateMachine(engine);
   }
 
@@ -70,7 +70,7 @@ class Replica {
   flushAndCompact(): void {
     const flush = this.#lsm?.beginCheckpoint({ index: this.machine.appliedIndex, term: 1 }, []);
     while (flush?.advance() === false);
-    while (this.#engine.doBackgroundWork());
+    while (this.engine.doBackgroundWork());
   }
 }
 
@@ -231,6 +231,19 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', markMatchingT
     // creates.
     expect(replica.skippedVersionCount).toBeGreaterThan(1000);
     expect(replica.skippedVersionCount).toBeLessThan(4 * 2500);
+  });
+
+  it('reads large old versions only once per revision, and sees the changes to the keys between them', () => {
+    const replica = new Replica(engine).putKeys(10, 'v'.repeat(20_000)).putKeys(10);
+    replica.flushAndCompact();
+    replica.skippedVersionCount = 0;
+    const getSpy = vi.spyOn(replica.engine, 'get');
+    const reads = Array.from({ length: 40 }, () => readRange());
+    const changes = [deleteRange({ start: formatKey(3), end: formatKey(5) }), createPut(formatKey(7), 'new')];
+    const result = replica.apply(txn(PUT_X, ...reads, ...changes, ...reads), {});
+    expect(replica.skippedVersionCount).toBeLessThan(150);
+    expect(getSpy.mock.calls.length).toBeLessThan(50);
+    expect(result.kind === 'txn' && result.responses.at(-1)).toEqual(replica.machine.query(readRange()));
   });
 
   it('reads the same keys as the reference model when ranges contain many consecutive deleted keys', LONG, () => {
