@@ -194,9 +194,9 @@ describe('the documentation', () => {
   });
 
   test('states the actual limits', () => {
-    const { keyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
+    const { putKeyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
     const { connectionsMax, connectionsPerAddressMax, idleMs } = SERVER_LIMITS;
-    const limits = [keyBytesMax / 2 ** 10, requestBytesMax / 2 ** 20];
+    const limits = [putKeyBytesMax.toLocaleString('en'), requestBytesMax / 2 ** 20];
     const formattedLimits = [
       scanKeysMax.toLocaleString('en'),
       PAGE_BYTES_MAX / 2 ** 20,
@@ -204,7 +204,7 @@ describe('the documentation', () => {
     ];
     const pageText = readPage('src/node/README.md').replaceAll(/\s+/g, ' ');
     expect(pageText).toContain(
-      `A key may have up to ${limits[0]} KiB, and a request up to ${limits[1]} MiB of keys and values`,
+      `A key may have up to ${limits[0]} bytes, and a request up to ${limits[1]} MiB of keys and values`,
     );
     expect(pageText).toContain(`A scan returns at most ${formattedLimits[0]} keys or ${formattedLimits[1]} MiB`);
     expect(pageText).toContain(

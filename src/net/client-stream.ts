@@ -22,6 +22,8 @@ const FAILED_PRECONDITION = 9;
 const ITEMS_MAX = 4_096;
 /** No further item is added to a message that has reached this size. */
 const MESSAGE_BYTES_TARGET = 1_048_576;
+/** A client's messages are smaller, so that a batch of valid requests stays below `LIMITS.messageItemsMax`. */
+const CLIENT_MESSAGE_BYTES_TARGET = 65_536;
 /**
  * An upper bound on the size of a message from a client: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus one
  * request of the maximum size.
@@ -56,17 +58,17 @@ const NODE_ITEMS_CODEC = createProtobufListCodec(
 
 /** Encodes a client's items as gRPC messages, each with its length prefix. */
 export function encodeClientItems(items: readonly ClientItem[]): readonly Uint8Array[] {
-  return encodeMessages(CLIENT_ITEMS_CODEC, items);
+  return encodeMessages(CLIENT_ITEMS_CODEC, items, CLIENT_MESSAGE_BYTES_TARGET);
 }
 
 /** Encodes a node's items as gRPC messages, each with its length prefix. */
 export function encodeNodeItems(items: readonly NodeItem<RemoteReply>[]): readonly Uint8Array[] {
-  return encodeMessages(NODE_ITEMS_CODEC, items);
+  return encodeMessages(NODE_ITEMS_CODEC, items, MESSAGE_BYTES_TARGET);
 }
 
 /** Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards. */
 export function decodeClientItems(message: Uint8Array): readonly ClientItem[] {
-  return CLIENT_ITEMS_CODEC.decode(message);
+  return CLIENT_ITEMS_CODEC.decode(message, LIMITS.messageItemsMax);
 }
 
 /** Decodes a node's message, like {@link decodeClientItems}. */
@@ -74,8 +76,8 @@ export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteRe
   return NODE_ITEMS_CODEC.decode(message);
 }
 
-function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
-  const messages = codec.encode(items, MESSAGE_BYTES_TARGET, PREFIX_BYTES);
+function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[], bytesMax: number): readonly Uint8Array[] {
+  const messages = codec.encode(items, bytesMax, PREFIX_BYTES);
   for (const message of messages) writePrefix(message, message.length - PREFIX_BYTES);
   return messages;
 }

@@ -70,7 +70,7 @@ export function checkOperationLimits(operation: Operation | TxnStep): string | u
 
 function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
   const bytes = key.length + value.length + (onlyIf?.value?.length ?? 0);
-  return checkSize('Key', key.length, LIMITS.keyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax);
+  return checkSize('Key', key.length, LIMITS.putKeyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax);
 }
 
 function checkRangeLimits(range: KeyRange): string | undefined {

@@ -158,7 +158,7 @@ describe('oxide-kv export and import', () => {
       '{"key":"bad/4","value":"1","extra":1}',
       '[]',
       '{"key":"\\ud800","value":"1"}',
-      `{"key":"${'k'.repeat(65_537)}","value":"1"}`,
+      `{"key":"${'k'.repeat(16_384)}","value":"1"}`,
       '{"key":"bad/6","value":"1","ttlMs":0}',
     ];
     const { code, err } = await runCommand(['import', '-'], invalidLines.join('\n'));
@@ -167,7 +167,7 @@ describe('oxide-kv export and import', () => {
       'oxide-kv: Cannot import, nothing was set: line 2: "value" is missing; line 3: it is not JSON; ' +
         'line 4: "value" and "valueBase64" cannot both be present; line 5: "keyBase64" is not base64; ' +
         'line 6: field "extra" is unknown; line 7: it is not a JSON object; ' +
-        'line 8: "key" is not well-formed text; line 9: "key" has 65537 bytes, expected at most 65536; ' +
+        'line 8: "key" is not well-formed text; line 9: "key" has 16384 bytes, expected at most 16383; ' +
         'line 10: "ttlMs" is not a time to live in milliseconds\n',
     );
     expect(await scanKeyValues('bad/')).toEqual([]);

@@ -1,6 +1,7 @@
 /** Tests the messages between clients and nodes in different processes. */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
+import { type Txn, createRangeQuery } from '../../src/kv/operation.ts';
 import { ERROR_CODES } from '../../src/lib/errors.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import {
@@ -79,4 +80,21 @@ test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is accept
 test('encodeCallHeaders() includes all pseudo-header fields that HTTP/2 servers require', () => {
   const names = new FieldReader().read(encodeCallHeaders('a')).map(({ name }) => name);
   expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
+});
+
+test('a message with too many nested items is refused, but a batch of valid transactions never is', () => {
+  const createTxn = (length: number, step: Txn['success'][number]): Txn => ({
+    kind: 'txn',
+    compares: [],
+    success: Array.from({ length }, () => step),
+    failure: [],
+  });
+  const roundTrip = (count: number, query: Txn): readonly ClientItem[] => {
+    const request = { kind: 'query', query } as const;
+    const items = Array.from({ length: count }, (_, id): ClientItem => ({ kind: 'request', id, request }));
+    return decodeAll(encodeClientItems(items), decodeClientItems).flat();
+  };
+  const smallestStep = createTxn(0, createRangeQuery(createPrefixRange('')));
+  expect(roundTrip(400, createTxn(100, smallestStep))).toHaveLength(400);
+  expect(() => roundTrip(1, createTxn(400, createTxn(100, smallestStep)))).toThrow('too many items');
 });

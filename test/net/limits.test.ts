@@ -16,7 +16,7 @@ import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
-const { keyBytesMax, requestBytesMax } = LIMITS;
+const { keyBytesMax, putKeyBytesMax, requestBytesMax } = LIMITS;
 const { addressCharsMax, memberChangesMax, nodeIdMax } = LIMITS;
 const createBytes = (length: number): Uint8Array => new Uint8Array(length);
 
@@ -53,13 +53,13 @@ const CASES: readonly {
   },
   {
     name: 'put, key and whole request at their limits',
-    request: createWriteRequest(createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
+    request: createWriteRequest(createPut('k'.repeat(putKeyBytesMax), 'v'.repeat(requestBytesMax - putKeyBytesMax))),
     error: undefined,
   },
   {
     name: 'put, key over the limit',
-    request: createWriteRequest(createPut('k'.repeat(keyBytesMax + 1), '')),
-    error: 'Key has',
+    request: createWriteRequest(createPut('k'.repeat(putKeyBytesMax + 1), '')),
+    error: 'Key has 16384 bytes, the limit is 16383',
   },
   {
     name: 'put, value over the limit',

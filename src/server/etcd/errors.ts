@@ -66,6 +66,9 @@ const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEA
 export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':
+      // etcd has no limit for keys, so its own message would not explain this one.
+      if (message.startsWith('Key '))
+        return new EtcdError('invalidArgument', `etcdserver: key is too large: ${message}`);
       return new EtcdError('invalidArgument', 'etcdserver: request is too large');
     case 'bad_request':
       return new EtcdError('invalidArgument', `etcdserver: ${message}`);

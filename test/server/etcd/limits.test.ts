@@ -219,3 +219,10 @@ describe('timeouts', () => {
     await closed;
   });
 });
+
+test('a message with too many items in all its lists is refused before it reaches the node', async () => {
+  const nested = { request_txn: { compare: Array.from({ length: 4000 }, () => ({})) } };
+  const status = await client.call('/etcdserverpb.KV/Txn', { success: Array.from({ length: 9 }, () => nested) });
+  expect(JSON.stringify(status)).toContain('too many items');
+  expect(service.requests).toEqual([]);
+});

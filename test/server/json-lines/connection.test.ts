@@ -341,8 +341,8 @@ describe('json lines: framing and pipelining', () => {
   ])(
     'a key and a value at their size limits are accepted, with each character written as %s',
     async (_, encodedCharacter, bytesPerCharacter) => {
-      const key = encodedCharacter.repeat(LIMITS.keyBytesMax / bytesPerCharacter);
-      const value = encodedCharacter.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytesPerCharacter);
+      const key = encodedCharacter.repeat(LIMITS.putKeyBytesMax / bytesPerCharacter);
+      const value = encodedCharacter.repeat((LIMITS.requestBytesMax - LIMITS.putKeyBytesMax) / bytesPerCharacter);
       const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
       expect(reply).toContain('"status":"ok"');
     },
