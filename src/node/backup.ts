@@ -39,6 +39,7 @@ const DISK_FULL_MESSAGE =
 const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
 export interface BackupContext extends ExclusionContext {
+  readonly catchUp: { readonly isDone: boolean };
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;
   readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
@@ -75,12 +76,14 @@ export class Backups {
   }
 
   #findRejection(): ErrorReply | undefined {
-    const { raft } = this.#node;
+    const { raft, machine, catchUp } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
     // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A node that
     // has lost data rejects the backup, because its state is incomplete.
     const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
+    const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
+    if (isReplaying) return createErrorReply('unavailable', 'This node is still replaying its log: try again');
     if (this.#openBackups.size < BACKUPS_MAX) return undefined;
     return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }

@@ -3,6 +3,7 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import { type ErrorReply, type Reply, createErrorReply } from '../net/protocol.ts';
 import { listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
+import type { CatchUp } from './catch-up.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
@@ -48,8 +49,8 @@ export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => v
 }
 
 /** Returns the error for a node that cannot serve watches, or undefined if it can. */
-export function findWatchError(node: ReadinessContext): ErrorReply | undefined {
-  const reason = findNotReadyReason(node);
+export function findWatchError(node: ReadinessContext & { readonly catchUp: CatchUp }): ErrorReply | undefined {
+  const reason = findNotReadyReason(node) ?? (node.catchUp.isDone ? undefined : 'It is catching up after its start');
   return reason === undefined ? undefined : createErrorReply('unavailable', reason);
 }
 

@@ -59,6 +59,7 @@ export class RequestFixture {
       get machine() {
         return node.machine;
       },
+      catchUp: { isDone: true },
       timeoutMs,
       resendMs: 500,
       firstId: FIRST_ID,

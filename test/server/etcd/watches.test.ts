@@ -15,6 +15,7 @@ import type {
   WatchEvent,
   WatchRequest as NodeWatchRequest,
 } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { Watches } from '../../../src/node/watches.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
@@ -469,6 +470,29 @@ describe('a watch', () => {
     network.isolate(follower);
     expect(network.runUntil(() => client.isEnded, 3000)).toBe(true);
     expect(client.failure).toMatchObject({ code: 'unavailable', message: 'etcdserver: unhealthy cluster' });
+  });
+
+  test('is created only when its restarted node has caught up, and receives no earlier write', () => {
+    const network = new NodeNetwork({ nodes: 3, seed: 5 });
+    const leader = network.runUntilElected().id;
+    const follower = (leader % 3) + 1;
+    const put = (key: string): unknown => network.submitAndWait(follower, createWriteRequest(createPut(key, '')));
+    for (const key of ['a', 'b', 'c']) put(key);
+    network.crash(follower);
+    network.start(follower);
+    const client = new Client(network.host(follower).runningNode);
+    client.createWatch(ALL_KEYS);
+    client.createWatch(ALL_KEYS);
+    client.sendRequest({ cancel_request: { watch_id: 1 } });
+    expect(network.runUntil(() => client.responses.length > 0, 3000)).toBe(true);
+    expect(client.responses).toMatchObject([
+      { watch_id: 0, created: true, header: { revision: 4 } },
+      { watch_id: 1, created: true, header: { revision: 4 } },
+      { watch_id: 1, canceled: true },
+    ]);
+    put('d');
+    network.run(network.nowMs + 100);
+    expect(client.listEvents(0)).toEqual(['d@5']);
   });
 
   test('receives periodic progress notifications if its client asks for them', () => {

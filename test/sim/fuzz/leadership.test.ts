@@ -30,6 +30,7 @@ function createLeader(
     storage,
     base,
     isAbstaining: false,
+    isCaughtUp: true,
     truncatedAfter: undefined,
     appendedEntries: [],
     snapshotIndex: 0,
