@@ -44,6 +44,8 @@ interface TrackedNode {
   /** The durable term and vote, which survive a crash. */
   durableTerm: Term;
   durableVote: NodeId;
+  /** The highest applied index that clients could see while its entry was on the disk. */
+  shownIndex: LogIndex;
 }
 
 /** The committed entry at an index. */
@@ -125,6 +127,7 @@ export class InvariantChecker {
     if (observation.raft.role === 'leader') this.#checkMatchIndexes(tracked, previous, observation.raft);
     this.#checkCommit(tracked, previous, observation);
     this.#checkStateMachine(tracked, previous, observation);
+    if (observation.isCaughtUp) checkShownState(tracked, observation.raft);
     tracked.observation = observation;
     // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe, because
     // the node has not sent the vote.
@@ -410,6 +413,7 @@ function createTrackedNode(id: NodeId, diskGeneration: number): TrackedNode {
     observation: undefined,
     durableTerm: 0,
     durableVote: 0,
+    shownIndex: 0,
   };
   return { id, diskGeneration, bootId: 0, log, ...initialState };
 }
@@ -423,6 +427,13 @@ export function checkMonotonic(before: MonotonicState, current: MonotonicState):
   if (current.applied < before.applied) failDecrease('applied index', before.applied, current.applied);
   if (current.term === before.term && before.vote !== 0 && current.vote !== before.vote)
     failDecrease(`vote in term ${current.term}`, before.vote, current.vote);
+}
+
+/** Checks that the state that a node shows to clients never goes back, even across restarts. */
+function checkShownState(tracked: TrackedNode, { id, applied, durable }: RaftStatus): void {
+  const { shownIndex } = tracked;
+  if (applied < shownIndex) fail('monotonic state', `n${id} serves reads at index ${applied} after ${shownIndex}`);
+  tracked.shownIndex = Math.max(shownIndex, Math.min(applied, durable));
 }
 
 function hasDurableEntry(tracked: TrackedNode, index: LogIndex, hash: number): boolean {
@@ -445,6 +456,7 @@ function isUnchanged(previous: Observation, observation: Observation): boolean {
     a.commit === b.commit &&
     a.applied === b.applied &&
     previous.isAbstaining === observation.isAbstaining &&
+    previous.isCaughtUp === observation.isCaughtUp &&
     a.durable === b.durable &&
     a.first === b.first &&
     a.configIndex === b.configIndex &&
