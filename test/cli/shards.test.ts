@@ -97,7 +97,7 @@ describe('commands on two clusters', () => {
   });
 
   test('import reports keys that no shard can store, before it sets any', async () => {
-    const keys = ['good', '', '\0bytes', 'k'.repeat(65_531)];
+    const keys = ['good', '', '\0bytes', 'k'.repeat(16_384)];
     const lines = keys.map((key) => `${JSON.stringify({ key, value: '1' })}\n`).join('');
     const rule = 'in a sharded store, a key must not be empty, begin with \\0, or exceed 65530 bytes';
     for (const argv of [
@@ -107,7 +107,7 @@ describe('commands on two clusters', () => {
       expect(await runCommand(argv, undefined, lines)).toEqual({
         code: 1,
         out: '',
-        err: `oxide-kv: Cannot import, nothing was set: line 2: ${rule}; line 3: ${rule}; line 4: ${rule}\n`,
+        err: `oxide-kv: Cannot import, nothing was set: line 2: ${rule}; line 3: ${rule}; line 4: "key" has 16384 bytes, expected at most 16383\n`,
       });
     expect((await runCommand(['get', 'good'])).code).toBe(1);
     expect(await runCommand(['import', '-', '--prefix', 'g'], undefined, lines)).toMatchObject({ code: 0 });

@@ -82,18 +82,20 @@ test('encodeCallHeaders() includes all pseudo-header fields that HTTP/2 servers 
   expect(names.slice(0, 4)).toEqual([':method', ':scheme', ':path', ':authority']);
 });
 
+const createTxn = (length: number, step: Txn['success'][number]): Txn => ({
+  kind: 'txn',
+  compares: [],
+  success: Array.from({ length }, () => step),
+  failure: [],
+});
+
+const roundTrip = (count: number, query: Txn): readonly ClientItem[] => {
+  const request = { kind: 'query', query } as const;
+  const items = Array.from({ length: count }, (_, id): ClientItem => ({ kind: 'request', id, request }));
+  return decodeAll(encodeClientItems(items), decodeClientItems).flat();
+};
+
 test('a message with too many nested items is refused, but a batch of valid transactions never is', () => {
-  const createTxn = (length: number, step: Txn['success'][number]): Txn => ({
-    kind: 'txn',
-    compares: [],
-    success: Array.from({ length }, () => step),
-    failure: [],
-  });
-  const roundTrip = (count: number, query: Txn): readonly ClientItem[] => {
-    const request = { kind: 'query', query } as const;
-    const items = Array.from({ length: count }, (_, id): ClientItem => ({ kind: 'request', id, request }));
-    return decodeAll(encodeClientItems(items), decodeClientItems).flat();
-  };
   const smallestStep = createTxn(0, createRangeQuery(createPrefixRange('')));
   expect(roundTrip(400, createTxn(100, smallestStep))).toHaveLength(400);
   expect(() => roundTrip(1, createTxn(400, createTxn(100, smallestStep)))).toThrow('too many items');
