@@ -92,7 +92,7 @@ test.each(['delay 1 1m', 'run\npartition n1 | n2 | n3'])(
     await once(socket, 'connect');
     // The server reads this later connection after the write.
     await sendLine(at(store.addresses, 0), 'Status');
-    expect((await store.run('power cut\nrestart all\nheal\nrun 2m\nget a')).text).toMatch(/no such key$/);
+    expect((await store.run('power cut\nrestart all\nheal\nrun 2m\nrun 1s\nget a')).text).toMatch(/no such key$/);
   },
 );
 
