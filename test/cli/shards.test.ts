@@ -111,7 +111,10 @@ describe('commands on two clusters', () => {
       });
     expect((await runCommand(['get', 'good'])).code).toBe(1);
     expect(await runCommand(['import', '-', '--prefix', 'g'], undefined, lines)).toMatchObject({ code: 0 });
-    expect(await runCommand(['import', '-'], c, lines)).toMatchObject({ code: 0, out: 'Imported 4 keys\n' });
+    expect(await runCommand(['import', '-'], c, lines.replace('kk', 'k'))).toMatchObject({
+      code: 0,
+      out: 'Imported 4 keys\n',
+    });
   });
 
   test('a cluster remains a shard after all its keys are deleted', async () => {
