@@ -4,12 +4,12 @@
  * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
  * entries (rule `mustAbstain`).
  *
- *   lost.json   {index?, term, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
+ *   lost.json   {index?, term, lastTerm?, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
  *   damaged/    the truncated segments, as they were before the truncation
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { expectNatural, allowMissing, expectFields } from '../lib/validate.ts';
-import type { LogIndex, NodeId } from '../raft/entry.ts';
+import type { NodeId } from '../raft/entry.ts';
 import { type Config, decodeConfig } from '../raft/membership.ts';
 import type { HardState, LogPosition, LostLog } from '../raft/messages.ts';
 import { RULES } from '../raft/rules.ts';
@@ -33,6 +33,7 @@ const LOSS_FILE = 'lost.json';
 const LOSS_FILE_VALIDATOR = expectFields({
   index: allowMissing(expectNatural()),
   term: expectNatural(),
+  lastTerm: allowMissing(expectNatural()),
   vote: expectNatural(),
   segment: allowMissing(expectNatural()),
   offset: allowMissing(expectNatural()),
@@ -114,10 +115,8 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   // The log was already quarantined before a crash. The empty log that was created afterwards must not replace the quarantined
   // files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
-  const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
-  const index = Math.max(getLastIndex(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
-  const lossRecord = { lostLog: { index, term: hardState.term }, vote: hardState.vote };
+  const lossRecord = createLossRecord(replay.entries.at(-1) ?? replay.base, replay.hardState, loss);
   writeLossFile(fs, directory, { ...lossRecord, truncateAt: truncationPoint });
   truncateLog(fs, directory, lossRecord, truncationPoint);
   return true;
@@ -157,7 +156,7 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
 
 /**
  * Determines how far the log reached before it was damaged, from the newest append among the intact records after the damage. If
- * there is no such append, the end is unknown. The result also covers any earlier loss that has not been restored yet.
+ * there is no such append, the end is unknown.
  */
 function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(recordsAfter);
@@ -168,18 +167,20 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
     if (record.kind === 'base') end = record.keepLog ? end : record.base;
     else if (record.entries !== undefined) end = record.entries.at(-1) ?? { index: record.after, term: 0 };
   }
-  const { term, vote } = lastRecord.hardState;
-  return { lostLog: { index: Math.max(end.index, findUnrestoredIndex(earlierLoss, end)), term }, vote };
+  return createLossRecord(end, lastRecord.hardState, earlierLoss);
 }
 
 /**
- * Returns the last index of an earlier loss, or 0 if the log, which ends at `lastPosition`, has regained the lost entries. This
- * check is needed because the loss record stays on disk until the next start.
+ * Describes the loss of a log that ended at `end`, where term 0 means that the term of the last entry is unknown. The result also
+ * covers an earlier loss, unless that log had regained the lost entries: the earlier record stays on disk until the next start.
  */
-function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
-  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lostLog, lastPosition)
-    ? earlierLoss.lostLog.index
-    : 0;
+function createLossRecord(end: LogPosition, hardState: HardState, earlierLoss: LossRecord | undefined): LossRecord {
+  const { term, vote } = earlierLoss === undefined ? hardState : mergeHardState(earlierLoss, hardState);
+  const isUnrestored = earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lostLog, end);
+  const earlier: LostLog = isUnrestored ? earlierLoss.lostLog : { index: 0, term: 0 };
+  const lastTerm = Math.max(end.term === 0 ? term : end.term, earlier.lastTerm ?? earlier.term);
+  const index = Math.max(end.index, earlier.index);
+  return { lostLog: { index, term, lastTerm: lastTerm < term ? lastTerm : undefined }, vote };
 }
 
 /** Returns the newest configuration in the log before the damage. */
@@ -205,14 +206,22 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
 }
 
 function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, truncateAt }: LossFile): void {
+  const { term, lastTerm } = lostLog;
   const index = Number.isFinite(lostLog.index) ? { index: lostLog.index } : {};
-  writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term: lostLog.term, vote, ...truncateAt });
+  writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term, lastTerm, vote, ...truncateAt });
 }
 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   const path = `${directory}/${LOSS_FILE}`;
   if (!fs.exists(path)) return undefined;
-  const { index = Infinity, term, vote, segment, offset } = readChecksummedJson(fs, path, LOSS_FILE_VALIDATOR);
+  const {
+    index = Infinity,
+    term,
+    lastTerm,
+    vote,
+    segment,
+    offset,
+  } = readChecksummedJson(fs, path, LOSS_FILE_VALIDATOR);
   const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
-  return { lostLog: { index, term }, vote, truncateAt: truncationPoint };
+  return { lostLog: { index, term, lastTerm }, vote, truncateAt: truncationPoint };
 }

@@ -226,7 +226,7 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
     const end = Number.isFinite(lostLog.index)
       ? `entry ${lostLog.index}`
       : `an entry of a term later than ${lostLog.term}`;
-    notes.push(`it does not vote until a leader has brought its log up to ${end}`);
+    notes.push(`it does not campaign until a leader has brought its log up to ${end}`);
   }
   return notes.join('; ');
 }

@@ -59,7 +59,7 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
   const { raft, quota } = node;
   const exclusionReason = findExclusionReason(node);
   if (exclusionReason !== undefined) return exclusionReason;
-  if (raft.abstainReason !== undefined) return `It does not take part in elections: ${raft.abstainReason}`;
+  if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (quota.isWriteBlocked) return quota.problem;
   return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
 }

@@ -107,7 +107,7 @@ function listProblems({ raft, quota, peers, env }: StatusContext): readonly stri
   const quotaProblems = quota.problem === undefined ? [] : [quota.problem];
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
-    abstainReason === undefined ? [] : [`It does not take part in elections: ${abstainReason}`];
+    abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];
   return [
     ...failureProblems,
     ...quotaProblems,

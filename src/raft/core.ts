@@ -211,20 +211,25 @@ export class Core {
     this.#hasHardStateChanged = true;
   }
 
+  /** The lost part of the log, or undefined if nothing is lost or the loss is restored. */
+  get lostLog(): LostLog | undefined {
+    const lostLog = this.#lostLog;
+    return lostLog !== undefined && this.rules.mustAbstain(lostLog, this.log.last) ? lostLog : undefined;
+  }
+
   /**
    * The reason why this replica abstains from elections: it may have lost votes or acknowledged entries. It is undefined if the
    * replica does not abstain.
    */
   get abstainReason(): string | undefined {
-    const lostLog = this.#lostLog;
-    const { last } = this.log;
-    if (lostLog === undefined || !this.rules.mustAbstain(lostLog, last)) return undefined;
+    const { lostLog } = this;
+    if (lostLog === undefined) return undefined;
     if (lostLog.term === Infinity)
       return 'it is waiting to be added to the cluster, and may be a former member that lost its disk';
     const lostEntriesText = Number.isFinite(lostLog.index)
       ? `entries up to ${lostLog.index}`
       : `entries of terms up to ${lostLog.term}`;
-    return `it has lost ${lostEntriesText} that it may have acknowledged, and its log ends at ${last.index}`;
+    return `it has lost ${lostEntriesText} that it may have acknowledged, and its log ends at ${this.log.last.index}`;
   }
 
   /**
@@ -237,7 +242,7 @@ export class Core {
 
   /**
    * Records the position from which a leader begins to replicate to this node's empty log. The node abstains from elections until
-   * its log has reached that position (see `Rules.lostBeforeJoining`). The next write persists the position.
+   * its log has reached that position (see `Rules.assumedLostLogOnJoin`). The next write persists the position.
    */
   recordJoinPosition(position: LogPosition): void {
     const lostLog = this.#lostLog;
@@ -254,7 +259,7 @@ export class Core {
    */
   recordLoss({ index, term }: LostLog): boolean {
     const knownLoss = this.#lostLog ?? { index: 0, term: 0 };
-    if (index <= knownLoss.index && term <= knownLoss.term) return false;
+    if (index <= knownLoss.index && term <= (knownLoss.lastTerm ?? knownLoss.term)) return false;
     this.#lostLog = { index: Math.max(index, knownLoss.index), term: Math.max(term, knownLoss.term) };
     this.#isLossUnsaved = true;
     return true;

@@ -220,7 +220,7 @@ export class Follower implements RoleState {
         kind: 'logLoss',
         node: core.id,
         index,
-        reason: `reported by n${from}, which will resend them; this node does not vote until they are restored`,
+        reason: `reported by n${from}, which will resend them; this node does not campaign until they are restored`,
       });
   }
 

@@ -42,6 +42,8 @@ export interface HardState {
 export interface LostLog {
   readonly index: LogIndex;
   readonly term: Term;
+  /** No lost entry has a later term than this one. It defaults to `term`, and is lower if the node had no entry of that term. */
+  readonly lastTerm?: Term | undefined;
 }
 
 interface Header {
@@ -288,7 +290,7 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
  *
  * - `logBehind`: the candidate's log is not up-to-date (§5.4.1).
  * - `leaderAlive`: the voter has heard from a leader within the election timeout (thesis §4.2.3).
- * - `lostEntries`: the voter's disk has lost a part of its log.
+ * - `lostEntries`: the voter's disk has lost a part of its log, which the candidate may lack.
  */
 export type VoteRejection = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
 

@@ -197,15 +197,29 @@ export interface Rules {
   voteAfterRestart(vote: NodeId): NodeId;
 
   /**
-   * A node neither votes nor campaigns if its disk has lost entries that it may have acknowledged. With its shorter log, the node
-   * could help to elect a leader that lacks committed entries (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
-   * Storage", FAST 2018).
+   * A node abstains if its disk has lost entries that it may have acknowledged: it does not campaign, and votes only as
+   * `canVoteAfterLoss` allows. With its shorter log, the node could help to elect a leader that lacks committed entries
+   * (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
    *
-   * The node votes again once its log is as up to date as the lost log (§5.4.1). If both logs end in the same term, the leader of
-   * that term has resent all lost entries. If the new log ends in a later term, that term's leader was elected without this node,
-   * and so has every lost entry that was ever committed.
+   * The node stops abstaining once its log is as up to date as the lost log (§5.4.1). If both logs end in the same term, the
+   * leader of that term has resent all lost entries. If the new log ends in a later term, that term's leader has every lost entry
+   * that was ever committed (Leader Completeness, §5.4.3).
    */
   mustAbstain(lost: LostLog, last: LogPosition): boolean;
+
+  /**
+   * An abstaining node may vote, or grant a pre-vote, for a candidate whose log is at least as up to date as the lost log.
+   * Otherwise two damaged nodes of three would wait forever for a leader, although the third has every entry.
+   *
+   * This is safe because a vote depends on only three things on the voter's disk: its term, its vote, and the position at which
+   * its log ends (§5.2, §5.4.1). It depends neither on the entries nor on the configurations among them, because the candidate
+   * counts the votes (§6). The term and the vote survive the loss, or else the node does not start (node/log-damage.ts). `lost`
+   * is at or after the end of every lost log that is not restored yet, and `isUpToDate` still applies to the present log. So the
+   * node grants only votes that it could have granted without the loss, and the proof of §5.4.3 holds unchanged.
+   *
+   * If the extent of the loss is unknown, its index is Infinity, and only a log that ends in a later term qualifies.
+   */
+  canVoteAfterLoss(lost: LostLog, candidate: LogPosition): boolean;
 
   /**
    * Returns the log that a newly added node must assume to have lost. A node that is added with an empty log may be a former
@@ -214,9 +228,9 @@ export interface Rules {
    * to `joinPosition`. This is safe for two reasons.
    *
    * First, `joinPosition` is at or after the former member's removal. A member is added again only after its removal is
-   * committed, and a leader first probes a new member at the entry right before the addition, or at a later entry. So once this
-   * node votes again, its log has the removal (Leader Completeness, §5.4.3), and so has the log of every candidate that it votes
-   * for. In their configurations, this node's id stands for the new member.
+   * committed, and a leader first probes a new member at the entry right before the addition, or at a later entry. So every log
+   * that is as up to date as `joinPosition` has the removal (Leader Completeness, §5.4.3), and this node campaigns with or votes
+   * for no other log. In the configuration of such a log, this node's id stands for the new member.
    *
    * Second, leaders and candidates from before the removal take the id for the former member, so they reject this node's
    * handshake (node/handshakes.ts). One delayed append from such a leader may still arrive, but that leader cannot go on to send
@@ -275,6 +289,8 @@ export const RULES: Rules = {
   appliedAfterRestart: (snapshotIndex) => snapshotIndex,
   voteAfterRestart: (vote) => vote,
   mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),
+  canVoteAfterLoss: ({ index, term, lastTerm = term }, candidate) =>
+    RULES.isUpToDate(candidate, { index, term: lastTerm }),
   assumedLostLogOnJoin: (joinPosition) => joinPosition,
   shouldInstallSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
   shouldKeepLogAfterSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,

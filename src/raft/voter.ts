@@ -39,8 +39,9 @@ function findRejection(
   message: MessageOf<'vote'>,
   leaderContactMs: number,
 ): { readonly kind: VoteRejection; readonly reason: string } | undefined {
-  const { rules, config, log, abstainReason } = core;
-  if (abstainReason !== undefined) return { kind: 'lostEntries', reason: abstainReason };
+  const { rules, config, log, lostLog, abstainReason = '' } = core;
+  if (lostLog !== undefined && !rules.canVoteAfterLoss(lostLog, message.last))
+    return { kind: 'lostEntries', reason: abstainReason };
   if (message.isPreVote && message.term <= core.term)
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that check already

@@ -79,12 +79,12 @@ describe('LogStore.open() of a damaged log', () => {
     const { hardState, entries, lostLog, damageReason: damageMessage } = reopen(fs);
     expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
-    expect(lostLog).toEqual({ index: 4, term: 3 });
+    expect(lostLog).toEqual({ index: 4, term: 3, lastTerm: 2 });
     expect(damageMessage).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
     expect(fs.list('data/damaged')).toEqual(['000001.wal']);
     expect(reopen(fs)).toMatchObject({
       hardState: { term: 3, vote: 3 },
-      lostLog: { index: 4, term: 3 },
+      lostLog: { index: 4, term: 3, lastTerm: 2 },
       damageReason: undefined,
     });
   });
@@ -139,6 +139,43 @@ describe('LogStore.open() of a damaged log', () => {
     store.close();
     damageRecord(fs, 2);
     expect(reopen(fs).lostLog).toEqual({ index: 6, term: 4 });
+  });
+
+  test('covers both losses if the log is damaged again during a repair', () => {
+    const fs = createDiskWithFourEntries();
+    damageRecord(fs, 1);
+    const checkpoints = { position: { index: 0, term: 0 } };
+    const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
+    const hardState = { term: 5, vote: 1, commit: 0 };
+    const write = { after: 1, entries: createPutEntries(1, 2, 2) };
+    store.write({ seq: 1, mark: { acceptedTerm: 5, index: 2 }, hardState, append: write });
+    store.sync();
+    store.close();
+    damageRecord(fs, 1);
+    expect(reopen(fs)).toMatchObject({ hardState, lostLog: { index: 4, term: 5, lastTerm: 2 } });
+  });
+
+  test('keeps its newest vote if the log is damaged again before that vote is back in the log', () => {
+    let damagedTwiceCount = 0;
+    for (let callNumber = 1; ; callNumber++) {
+      const fs = createDiskWithFourEntries();
+      damageRecord(fs, 2);
+      fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
+      try {
+        reopen(fs);
+        break;
+      } catch (error) {
+        expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
+      }
+      const crashed = fs.crash(new Random(callNumber));
+      damageRecord(crashed, 0);
+      damagedTwiceCount += 1;
+      expect(reopen(crashed), `call ${callNumber}`).toMatchObject({
+        hardState: { term: 3, vote: 3 },
+        lostLog: { index: 4, term: 3, lastTerm: 2 },
+      });
+    }
+    expect(damagedTwiceCount).toBeGreaterThan(20);
   });
 
   test.each([1, 2, 3])(
@@ -212,7 +249,7 @@ describe('LogStore.open() of a damaged log', () => {
       expect([hardState, entries.length, lostLog], `call ${callNumber}`).toEqual([
         { term: 3, vote: 3, commit: 0 },
         1,
-        { index: 4, term: 3 },
+        { index: 4, term: 3, lastTerm: 2 },
       ]);
     }
   });
@@ -237,7 +274,9 @@ describe('Node with a damaged log', () => {
     damageRecord(solo.fs, 1);
     const restarted = new SoloNode({ fs: solo.fs, seed: 2 }).completeHandshakes();
     const events = restarted.node.takeEvents().map(({ text }) => text);
-    expect(events.join()).toMatch(/cut before damage.*does not vote until a leader has brought its log up to entry 4/);
+    expect(events.join()).toMatch(
+      /cut before damage.*does not campaign until a leader has brought its log up to entry 4/,
+    );
     restarted.deliverRaft(2, { kind: 'vote', term: 4, isPreVote: false, last: { index: 1, term: 1 } });
     const sentMessages = restarted.runTurns(60_000);
     const grantedVotes = sentMessages.filter(

@@ -77,7 +77,7 @@ describe.each([
     expect(runningNode.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
     expect(runningNode.getInvariantState().isAbstaining).toBe(true);
     expect(takeEventLog(network, damagedNode)).toMatch(
-      /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
+      /does not campaign until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
@@ -329,6 +329,25 @@ describe('a node that sets its damaged data aside', () => {
     expect(solo.node.status().problems).toContainEqual(expect.stringContaining('it has lost entries up to 5 '));
     const sent = solo.runTurns(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
+    solo.node.stop();
+  });
+
+  test.each([
+    [{ index: 4, term: 3 }, false],
+    [{ index: 9, term: 2 }, false],
+    [{ index: 5, term: 3 }, true],
+    [{ index: 4, term: 4 }, true],
+  ])('compares the log of a candidate, %o, with the lost log', (last, granted) => {
+    const solo = new SoloNode({ fs: createDamagedDisk(), seed: 2 }).completeHandshakes();
+    solo.runTurns(60_000);
+    const requestVote = (term: number, isPreVote: boolean): readonly unknown[] => {
+      solo.deliverRaft(2, { kind: 'vote', term, isPreVote, last });
+      return solo.runTurns().flatMap(({ envelope }) => (envelope.kind === 'raft' ? [envelope.message] : []));
+    };
+    // The node has voted for n3 in term 4.
+    expect(requestVote(4, false)).toMatchObject([{ kind: 'voteReply', granted: false }]);
+    expect(requestVote(5, true)).toMatchObject([{ kind: 'voteReply', granted }]);
+    expect(requestVote(5, false)).toMatchObject([{ kind: 'voteReply', granted }]);
     solo.node.stop();
   });
 

@@ -80,6 +80,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
   ],
   ['forgets-its-vote', { script: 'persistence/vote-survives-a-crash', detectedBy: 'one vote per term' }],
   ['trusts-a-damaged-log', { script: 'damage/reappeared-entries-are-overwritten', detectedBy: 'expectation' }],
+  ['ignores-the-lost-log', { script: 'damage/two-damaged-nodes-elect-the-third', detectedBy: 'leader completeness' }],
   ['votes-after-losing-entries', { script: 'damage/damaged-log-prevents-voting', detectedBy: 'leader completeness' }],
   [
     'votes-with-an-empty-disk',

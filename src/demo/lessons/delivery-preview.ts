@@ -123,10 +123,13 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
       return isPreVote ? rejectionText : 'ignore the request';
   }
   const prefix = isPreVote ? '' : describeNewTerm(message, server);
-  if (
-    server.isAbstaining === true &&
-    !check(false, '', 'It may have lost entries, and does not vote until it has caught up')
-  )
+  const candidateLastEntry = {
+    index: readField(message, 'lastLogIndex'),
+    term: readField(message, 'lastLogTerm'),
+  };
+  const mayLackLostEntries =
+    server.lostLog !== undefined && !rules.canVoteAfterLoss(server.lostLog, candidateLastEntry);
+  if (mayLackLostEntries && !check(false, '', 'It may have lost entries that the candidate lacks'))
     return prefix + rejectionText;
   const votedFor = term > currentTerm ? 0 : (server.votedFor ?? 0);
   const canVoteText = votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
@@ -136,10 +139,6 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
     !check(RULES.canGrantVote(votedFor, from), canVoteText, alreadyVotedText, rules.canGrantVote(votedFor, from))
   )
     return prefix + rejectionText;
-  const candidateLastEntry = {
-    index: readField(message, 'lastLogIndex'),
-    term: readField(message, 'lastLogTerm'),
-  };
   const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
   const ownLastEntry = { index, term: findTerm(server, index) ?? 0 };
   const comparisonText =

@@ -77,7 +77,7 @@ counts-its-unsynced-entries | durable leader copy | thesis §10.2.1
   A leader counts its own copy of an entry only once that copy is on stable storage.
 accepts-a-wiped-member accepts-a-stale-data-directory votes-with-an-empty-disk | persistent state | Figure 2
   Votes and log entries must survive a restart. A server that has lost them must not vote as if it had them.
-truncates-at-damage votes-after-losing-entries | intact log | Figure 2
+truncates-at-damage votes-after-losing-entries ignores-the-lost-log | intact log | Figure 2
   The log is persistent state. A server whose log is damaged must not vote as if it were complete.
 applies-retries-twice | serial numbers | §8
   Clients give each command a serial number, and the state machine does not execute the same number twice.

@@ -24,7 +24,7 @@ export class NodeObserver {
 
   /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
   observe(): Observation {
-    const { raft, storage, isAbstaining, isCaughtUp, snapshotIndex, base } = this.#node.getInvariantState();
+    const { raft, storage, isAbstaining, lostLog, isCaughtUp, snapshotIndex, base } = this.#node.getInvariantState();
     const { truncatedAfter, appended } = this.#diffLog(raft.first, raft.last.index);
     if (this.#hashedIndex !== raft.applied) {
       this.#hashedIndex = raft.applied;
@@ -35,6 +35,7 @@ export class NodeObserver {
       storage,
       isAbstaining,
       isCaughtUp,
+      lostLog,
       base,
       truncatedAfter,
       appendedEntries: appended.map((entry) => ({

@@ -235,6 +235,11 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
   ),
+  defineMutant(
+    'ignores-the-lost-log',
+    'A node that lost the end of its log does not campaign, but compares a candidate only with the entries that it still has.',
+    { canVoteAfterLoss: () => true },
+  ),
   // This store once had this bug: the leader never probed below the match index, and so never repaired the follower.
   defineMutant(
     'trusts-a-damaged-log',

@@ -36,7 +36,7 @@ const NOTES = {
   timeoutNow:
     'Not in the paper: the leader transfers its leadership, and the receiver starts an election at once (thesis §3.10).',
   lossNotice:
-    'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
+    'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not campaign until it has them again.',
 } as const;
 
 /** Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the paper. */

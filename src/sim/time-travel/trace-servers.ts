@@ -100,7 +100,7 @@ export class ServerTracer {
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
       trustsLeaderUntilMs: leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
-      isAbstaining: observation.isAbstaining,
+      lostLog: observation.lostLog,
     };
   }
 }

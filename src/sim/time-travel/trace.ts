@@ -6,6 +6,7 @@
  * Times are milliseconds of virtual time. Texts may come from a student's code or a shared URL, and must never be treated as
  * markup.
  */
+import type { LostLog } from '../../raft/messages.ts';
 
 /** A log entry. Indexes begin at 1. */
 export interface LogEntry {
@@ -48,8 +49,8 @@ export interface ServerState {
    * plus the minimum election timeout, as measured by the follower's clock.
    */
   readonly trustsLeaderUntilMs?: number | undefined;
-  /** Whether the server abstains from voting because its disk may have lost entries. The paper does not consider this case. */
-  readonly isAbstaining?: boolean;
+  /** The entries that the server's disk may have lost, which restrict its votes. The paper does not consider this case. */
+  readonly lostLog?: LostLog | undefined;
   /** The faults of the server's disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
 }
