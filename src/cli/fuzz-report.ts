@@ -1,4 +1,5 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
+import { LOSS_PATH, OUTAGE_PATH } from '../sim/fuzz/outage.ts';
 import type { ProfileName } from '../sim/fuzz/report.ts';
 import type { ShrinkResult } from '../sim/fuzz/shrink.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
@@ -35,6 +36,10 @@ export function describeTotals(
     `  run twice   ${totals.rerunSeedCount} seeds, compared event by event`,
     `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
   ];
+  for (const [label, prefix] of Object.entries({ 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH })) {
+    const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
+    for (const [path, count] of paths) lines.push(`  ${label}   ${count} seeds: ${path.slice(prefix.length)}`);
+  }
   if (totals.failures.length === 0) lines.push('  every invariant held');
   else
     lines.push(

@@ -29,6 +29,7 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
   ['truncates-only-in-memory', ['log']],
   ['commits-by-heartbeat', ['damage']],
   ['trusts-a-damaged-log', ['damage']],
+  ['ignores-the-lost-log', ['damage']],
   ['never-syncs', ['log']],
   ['directory-without-sync', ['log']],
 ]);

@@ -2,7 +2,7 @@
  * Injects disk faults: failed calls, full and slow disks, disks that ignore syncs, bit rot, and wiped disks.
  *
  * So that the cluster can survive them, faults that destroy data affect at most a minority of the disks. For the same reason, a
- * run either loses data or corrupts data, but never does both.
+ * run either loses data or corrupts data, but never does both. Only runs with `mayDamageMajority` corrupt more disks.
  *
  * A "lying" disk acknowledges syncs without writing. When it loses power, its node loses votes and acknowledged entries without
  * noticing, and could become part of a majority that lacks an acknowledged write. The node is therefore restarted in isolation,
@@ -19,7 +19,7 @@ import type { InjectFault, FaultTarget } from './target.ts';
 /** An injected fault hits one of the next `FAULT_WINDOW_CALLS` disk calls. */
 const FAULT_WINDOW_CALLS = 60;
 
-type DataLossFault = 'wipe' | 'bitRot' | 'corruptLog' | 'ignoredSyncs';
+type DataLossFault = 'wipe' | 'bitRot' | 'corruptLog' | 'corruptSeveral' | 'ignoredSyncs';
 type TransientFault =
   | ('powerCutInDiskCall' | 'powerCutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
   | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
@@ -90,18 +90,17 @@ export class DiskFaults {
         supervisor.scheduleRestart(id);
         return `wipe n${id}`;
       },
-      bitRot: (id) => {
-        if (!this.#tryMarkDamaged(id, 'corrupt')) return undefined;
-        scheduler.crash(id);
-        return `corrupt a file of n${id}: ${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'flip' })}`;
-      },
+      bitRot: (id) => (this.#tryMarkDamaged(id, 'corrupt') ? this.#corrupt(id, 'flip') : undefined),
       corruptLog: (id) => {
         // A log may be damaged again while it is being repaired.
         if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt')))
           return undefined;
-        this.#repairableNodes.add(id);
-        scheduler.crash(id);
-        return `corrupt the log of n${id}: ${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'flipRecent' })}`;
+        return this.#corrupt(id, 'flipRecent');
+      },
+      corruptSeveral: (_, random) => {
+        const nodes = random.toShuffled(scheduler.runningNodes).slice(0, random.int(2, 3));
+        if (nodes.length < 2 || this.damagedNodes.size > 0) return undefined;
+        return nodes.map(({ id }) => this.#corrupt(id, random.pick(['flip', 'flipRecent'] as const))).join(', ');
       },
       ignoredSyncs: (id, random) => {
         const durationMs = generateDuration(plan, random);
@@ -112,6 +111,16 @@ export class DiskFaults {
         return `let the disk of n${id} ignore syncs for ${Math.round(durationMs)} ms, and cut its power`;
       },
     };
+  }
+
+  /** Crashes a node, and flips a bit in any of its files (`flip`) or in the newest records of its log (`flipRecent`). */
+  #corrupt(id: NodeId, method: 'flip' | 'flipRecent'): string {
+    const { scheduler } = this.#target;
+    this.damagedNodes.add(id);
+    if (method === 'flipRecent') this.#repairableNodes.add(id);
+    scheduler.crash(id);
+    const part = method === 'flip' ? 'a file' : 'the log';
+    return `corrupt ${part} of n${id}: ${scheduler.tamperWithDisk(id, { kind: 'damage', method })}`;
   }
 
   /** Returns the faults after which the disk works again. */
@@ -205,8 +214,9 @@ export class DiskFaults {
   }
 
   #tryMarkDamaged(id: NodeId, kind: 'lost' | 'corrupt'): boolean {
-    const { nodes, hasWarmUp } = this.#target.plan;
-    const isOverBudget = this.damagedNodes.size + 1 > Math.floor((nodes.length - 1) / 2);
+    const { nodeSettings, hasWarmUp, mayDamageMajority } = this.#target.plan;
+    const minority = Math.floor((nodeSettings.voters.length - 1) / 2);
+    const isOverBudget = this.damagedNodes.size >= Math.max(minority, mayDamageMajority ? 1 : 0);
     // Without a warm-up phase, the nodes may not have exchanged handshakes yet. Peers would then not notice that a node has lost
     // its data directory.
     const wouldGoUnnoticed = kind === 'lost' && !hasWarmUp;

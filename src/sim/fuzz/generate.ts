@@ -49,6 +49,7 @@ export const FAULT_KINDS = [
   'isolateLeader',
   'corruptLog',
   'corruptAfterTruncation',
+  'corruptSeveral',
 ] as const;
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
@@ -77,6 +78,8 @@ export interface RunPlan {
    * may not have exchanged handshakes yet and so could not detect that a peer has lost its data.
    */
   readonly hasWarmUp: boolean;
+  /** Whether damage may hit a majority of the voters. Such a run may end without a leader, see outage.ts. */
+  readonly mayDamageMajority: boolean;
   readonly faultPhaseMs: number;
   /** The number of clients, from 1 to 8. With more, checking linearizability would take too long. */
   readonly clientCount: number;
@@ -93,8 +96,8 @@ export interface RunPlan {
 }
 
 /**
- * The faults that each profile excludes. No run has both disk losses and membership changes, because the number of disks that may
- * safely be lost depends on the membership.
+ * The faults that each profile excludes. No run has both unnoticed disk losses and membership changes, because the number of disks
+ * that may safely be lost depends on the membership.
  */
 const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
@@ -110,6 +113,7 @@ const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
   'isolateLeader',
   'corruptLog',
   'corruptAfterTruncation',
+  'corruptSeveral',
 ];
 /** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
 const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
@@ -160,8 +164,8 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
   }
   const seedName = `${profile}/${seed}`;
   const random = new Random(`${seedName}/plan`);
-  // Only a minority of the logs may be damaged, which requires at least three nodes.
-  const size = Math.max(random.pick(CLUSTER_SIZES), profile === 'damage' ? 3 : 1);
+  // A damaged node needs a peer that repairs it.
+  const size = Math.max(random.pick(CLUSTER_SIZES), profile === 'damage' ? 2 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
   const nodeSettings = generateNodeSettings(profile, random, { electionMs, heartbeatMs });
@@ -173,8 +177,11 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
   const commonFaults = FAULT_KINDS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const kindChance = profile === 'damage' ? 0.15 : 0.5;
   const kinds = commonFaults.filter((kind) => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind));
-  const spareCount = profile === 'membership' ? random.int(1, 4) : 0;
-  const extraFaults = EXTRA_FAULTS[profile] ?? [];
+  const mayDamageMajority = profile === 'damage' && (size === 2 || random.chance(0.6));
+  const spareCount = profile === 'membership' || (mayDamageMajority && random.chance(0.5)) ? random.int(1, 4) : 0;
+  const extraFaults = [...(EXTRA_FAULTS[profile] ?? [])];
+  if (mayDamageMajority) extraFaults.push('corruptSeveral');
+  if (mayDamageMajority && spareCount > 0) extraFaults.push('members', 'members', 'members', 'members', 'replace');
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
   const clientCount = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
@@ -202,6 +209,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     healthyLinks,
     faultyLinks: generateFaultyLinkQuality(healthyLinks, random, electionMs),
     hasWarmUp,
+    mayDamageMajority,
     faultPhaseMs,
     clientCount,
     keyCount: random.pick([1, 2, 4, 8, 20]),

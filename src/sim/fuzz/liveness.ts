@@ -5,6 +5,8 @@
  * leader and keep acknowledging writes without a long pause. In the second phase, all nodes are healthy. They must converge on
  * the same log and state, every request must get a response, and no acknowledged write may be lost. Finally, the nodes must not
  * have sent an excessive number of messages since the election.
+ *
+ * If a majority may be damaged, there is only the second phase. It may fail for the reasons in outage.ts, and for no others.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -13,8 +15,9 @@ import { type Config, listMembers } from '../../raft/membership.ts';
 import { HEALTHY_DISK } from '../engine/host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import { AvailabilityChecker } from './availability.ts';
+import { type Outage, findOutage } from './outage.ts';
 import type { RunState } from './run-state.ts';
-import { fail } from './violation.ts';
+import { InvariantViolation, fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 
@@ -32,17 +35,32 @@ const ELECTION_LIMIT_IN_TIMEOUTS = 10;
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
-/** Ends the faults of a run and checks its recovery. Throws if an invariant is violated. */
-export function checkRecovery(run: RunState): void {
+/** Ends the faults of a run and checks its recovery. Returns why no leader can be elected, if that is so. Throws on a violation. */
+export function checkRecovery(run: RunState): Outage | undefined {
   const random = new Random(`${run.plan.nodeSettings.seed}/recovery`);
   run.supervisor.pauseRestarts();
   if (run.plan.nodes.length > run.plan.nodeSettings.voters.length) finishMemberChanges(run);
+  if (run.plan.mayDamageMajority && run.nemesis.diskFaults.damagedNodes.size > 0) return recoverFromDamage(run);
   const availableNodes = healMajority(run, pickMajority(run, random), random);
   awaitElection(run, availableNodes);
   run.traffic.reset(run.scheduler.nowMs);
   checkWrites(run, availableNodes, random);
   healAll(run);
   run.traffic.check(run.scheduler.nowMs);
+  return undefined;
+}
+
+function recoverFromDamage(run: RunState): Outage | undefined {
+  try {
+    wakeNodes(run, run.recoverableNodes);
+    healAll(run);
+    return undefined;
+  } catch (error) {
+    const isStuck = error instanceof InvariantViolation && error.invariant === 'liveness';
+    const outage = isStuck ? findOutage(run) : undefined;
+    if (outage === undefined) throw error;
+    return outage;
+  }
 }
 
 /** The faults of the nodes outside the majority in the first phase. */
@@ -183,15 +201,16 @@ function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
+/** An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the timers. */
+function wakeNodes({ scheduler }: RunState, ids: readonly NodeId[]): void {
+  const request = { kind: 'query', query: { kind: 'get', key: 'live' } } as const;
+  for (const id of ids) scheduler.schedule(STARTUP_MS_MAX, () => void scheduler.submit(id, request));
+}
+
 function awaitElection(run: RunState, { healthyIds, slowIds }: AvailableNodes): void {
   const { scheduler, plan } = run;
   const withinMs = ELECTION_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 100;
-  // An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the timers.
-  for (const id of healthyIds)
-    scheduler.schedule(
-      STARTUP_MS_MAX,
-      () => void scheduler.submit(id, { kind: 'query', query: { kind: 'get', key: 'live' } }),
-    );
+  wakeNodes(run, healthyIds);
   const isDone = (): boolean => {
     const members = findLeaderAndMembers(run, healthyIds, slowIds);
     const raft = members?.[0]?.observation?.raft;

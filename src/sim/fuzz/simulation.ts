@@ -18,6 +18,7 @@ import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
 import { checkRecovery } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
+import { LOSS_PATH, OUTAGE_PATH, listLossSituations } from './outage.ts';
 import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, type RunSeed, executeRun } from './report.ts';
 import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
@@ -131,7 +132,8 @@ class Simulation implements RunState, SchedulerObserver {
     return executeRun(runState, () => {
       this.#startNodes();
       this.#runFaultPhase();
-      checkRecovery(this);
+      const outage = checkRecovery(this);
+      if (outage !== undefined) this.#paths.add(`${OUTAGE_PATH}${outage}`);
       if (profile === 'disk') {
         checkResourceExhaustion(this);
         checkTampering(this);
@@ -196,6 +198,7 @@ class Simulation implements RunState, SchedulerObserver {
     this.traffic.recordTurn(node, result.messageCount, result.observation.appendedEntries.length);
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
+    for (const situation of listLossSituations(this, node, result)) this.#paths.add(`${LOSS_PATH}${situation}`);
     if (result.observation.storage === 'failed') this.supervisor.scheduleKill(node);
     this.nemesis.onTurnFinished(node, result.observation);
   }

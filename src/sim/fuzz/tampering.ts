@@ -41,7 +41,7 @@ export function checkTampering(run: RunState): void {
  */
 export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
-  if (nemesis.diskFaults.damagedNodes.size > 0) return;
+  if (plan.mayDamageMajority || nemesis.diskFaults.damagedNodes.size > 0) return;
   supervisor.pauseRestarts();
   const { id } = observeLeader(run).raft;
   scheduler.annotate(`depose n${id}, and then corrupt its log`);
