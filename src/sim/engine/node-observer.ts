@@ -24,26 +24,21 @@ export class NodeObserver {
 
   /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
   observe(): Observation {
-    const { raft, storage, isAbstaining, lostLog, isCaughtUp, snapshotIndex, base } = this.#node.getInvariantState();
+    const state = this.#node.getInvariantState();
+    const { raft } = state;
     const { truncatedAfter, appended } = this.#diffLog(raft.first, raft.last.index);
     if (this.#hashedIndex !== raft.applied) {
       this.#hashedIndex = raft.applied;
       this.#stateHash = this.#node.stateHash;
     }
     return {
-      raft,
-      storage,
-      isAbstaining,
-      isCaughtUp,
-      lostLog,
-      base,
+      ...state,
       truncatedAfter,
       appendedEntries: appended.map((entry) => ({
         index: entry.index,
         term: entry.term,
         crc: crc32(entry.encoded),
       })),
-      snapshotIndex,
       stateHash: this.#stateHash,
     };
   }

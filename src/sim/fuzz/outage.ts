@@ -3,6 +3,7 @@
  * prove that no node can be elected. The proof uses no code of the Raft core.
  */
 import type { NodeId } from '../../raft/entry.ts';
+import { isVoter } from '../../raft/membership.ts';
 import type { HostResult, Observation } from '../engine/host.ts';
 import { isQuorum } from './config-checker.ts';
 import type { RunState } from './run-state.ts';
@@ -25,22 +26,26 @@ export function findOutage({ scheduler, supervisor, nemesis }: RunState): Outage
   const canStart = (id: NodeId): boolean => !abandonedNodes.has(id);
   if (abandonedNodes.size > 0 && (config === undefined || !isQuorum(config, canStart)))
     return 'too many voters cannot start';
-  const losses = running.flatMap(
-    ({ raft, lostLog }) => (nemesis.diskFaults.damagedNodes.has(raft.id) && lostLog) || [],
+  const abstainers = running.filter(
+    ({ raft, isAbstaining }) => isAbstaining && nemesis.diskFaults.damagedNodes.has(raft.id),
   );
-  if (losses.length === 0) return undefined;
-  return losses.some(({ index }) => index === Infinity) ? 'a loss of unknown extent' : 'no voter has the lost entries';
+  if (config === undefined || abstainers.length === 0) return undefined;
+  const isExtentUnknown = abstainers.some(
+    ({ raft, lostLog }) => lostLog?.index === Infinity && isVoter(config, raft.id),
+  );
+  return isExtentUnknown ? 'a loss of unknown extent' : 'no voter has the lost entries';
 }
 
 /** Whether the node may campaign, and its log is as up to date as both the present and the lost logs of a majority. */
-function canWin({ raft, isAbstaining }: Observation, running: readonly Observation[]): boolean {
-  const { id, last, config, configIndex, commit } = raft;
+function canWin({ raft, isAbstaining, previousConfig }: Observation, running: readonly Observation[]): boolean {
+  const { id, last, config } = raft;
   const covers = (term: number, index: number): boolean =>
     last.term > term || (last.term === term && last.index >= index);
   const wouldVote = ({ raft: { last: own }, lostLog: lost }: Observation): boolean =>
     covers(own.term, own.index) && (lost === undefined || covers(lost.lastTerm ?? lost.term, lost.index));
   const voters = running.filter(wouldVote).map((voter) => voter.raft.id);
-  const mayCampaign = !isAbstaining && ([...config.voters, ...config.outgoing].includes(id) || configIndex > commit);
+  // A voter may campaign until its removal is committed (thesis §4.2.2).
+  const mayCampaign = !isAbstaining && (isVoter(config, id) || isVoter(previousConfig ?? config, id));
   return mayCampaign && isQuorum(config, (voter) => voters.includes(voter));
 }
 
