@@ -30,7 +30,7 @@ import {
 } from '../lib/codec/schema.ts';
 import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession, LoggedLeaseGrant } from './command.ts';
-import { BUDGETED_CODES, CODE_DELETE_RANGE, operation } from './operation-codec.ts';
+import { BUDGETED_CODES, operation } from './operation-codec.ts';
 import { LOW_LEASE_ID_END, type Operation, type Put, createCas, isPlainPut, createPut } from './operation.ts';
 
 const CODE_PUT = 0x11;
@@ -195,12 +195,6 @@ export function canAddSession(bytes: Uint8Array): boolean {
 
 export function isOpenSessionCommand(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;
-}
-
-/** Whether an encoded command is a `deleteRange`. The command must not have a budget yet. */
-export function isDeletion(bytes: Uint8Array): boolean {
-  const start = HEADER_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
-  return bytes[0] === CODE_OPERATION && bytes[start] === CODE_DELETE_RANGE;
 }
 
 /** Encodes a command. Its integers must be safe integers, and its keys and values latin-1 strings. */

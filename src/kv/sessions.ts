@@ -49,7 +49,8 @@ export class SessionTable {
   /** The least recently used session comes first. The order depends only on the log, and never on a clock. */
   readonly #sessions = new Map<number, Session>();
   #lastUsedSession: Session | undefined;
-  #bytes = 0;
+  /** The estimated size of all stored responses. */
+  bytes: number = 0;
 
   get count(): number {
     return this.#sessions.size;
@@ -99,8 +100,8 @@ export class SessionTable {
     const bytes = estimateResultBytes(response.result);
     session.responses.set(commandSession.seq, response);
     session.bytes += bytes;
-    this.#bytes += bytes;
-    while (this.#bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
+    this.bytes += bytes;
+    while (this.bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
   }
 
   /** Iterates over all sessions, least recently used first. The table must not change during the iteration. */
@@ -122,7 +123,7 @@ export class SessionTable {
       session.responses.set(seq, response);
       session.bytes += estimateResultBytes(response.result);
     }
-    this.#bytes += session.bytes;
+    this.bytes += session.bytes;
     this.#add(session);
     return true;
   }
@@ -130,7 +131,7 @@ export class SessionTable {
   clear(): void {
     this.#sessions.clear();
     this.#lastUsedSession = undefined;
-    this.#bytes = 0;
+    this.bytes = 0;
   }
 
   #add(session: Session): void {
@@ -156,13 +157,13 @@ export class SessionTable {
       for (const [seq] of session.responses) if (seq < ackedBelow) dropResponse(session, seq);
     }
     session.ackedBelow = ackedBelow;
-    this.#bytes -= bytesBefore - session.bytes;
+    this.bytes -= bytesBefore - session.bytes;
   }
 
   #evictOldest(): void {
     for (const session of this.#sessions.values()) {
       this.#sessions.delete(session.id);
-      this.#bytes -= session.bytes;
+      this.bytes -= session.bytes;
       return;
     }
   }

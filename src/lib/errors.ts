@@ -23,7 +23,7 @@ export const ERROR_CODES = [
   'cannot_remove_last_server', // A cluster needs at least one voter.
   'too_many_members', // The cluster already has the maximum number of members.
   'change_pending', // Another membership change is in progress. Retry later.
-  'storage_full', // No majority can write, because disks are full or directories were deleted. Reads still work.
+  'storage_full', // The memory quota or a majority of the disks is full, or directories were deleted. Reads still work.
   'paused', // The cluster's virtual time is stopped until the user resumes it.
   'other_cluster', // The node belongs to a different cluster than the client.
   'simulation_incomplete', // A simulation ran out of time before it had injected each possible fault once.

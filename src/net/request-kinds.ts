@@ -1,8 +1,8 @@
 /** Classifies requests by whether they have an effect, whether they may be retried, and how they may fail. */
 import { unreachable } from '../lib/assert.ts';
-import { decodeCommand, encodeCommand, hasSession, isDeletion, isOpenSessionCommand } from '../kv/command-codec.ts';
+import { decodeCommand, encodeCommand, hasSession, isOpenSessionCommand } from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';
-import type { Operation } from '../kv/operation.ts';
+import { type Operation, type TxnStep, decodeSingleKeyLeaseTtl } from '../kv/operation.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import {
   type ErrorReply,
@@ -67,10 +67,19 @@ export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
 
-/** Returns whether a request may free disk space. Opening a session counts too, because a deletion may need a session. */
-export function canFreeSpace(request: LeaderRequest): boolean {
-  if (request.kind !== 'write') return false;
-  return isDeletion(request.command) || isOpenSessionCommand(request.command);
+/**
+ * Returns whether a full store rejects a request. As in etcd, that holds for new leases and for puts, in either branch of a
+ * transaction. A put that only renews a lock is accepted, and so is a new session, because a deletion may need one.
+ */
+export function addsData(request: Request): boolean {
+  const command = decodeWriteOperation(request);
+  return command !== undefined && needsSpace(command.operation);
+}
+
+function needsSpace(step: Operation | TxnStep): boolean {
+  if (step.kind === 'txn') return step.success.some(needsSpace) || step.failure.some(needsSpace);
+  if (step.kind === 'put') return !step.ignoreValue || decodeSingleKeyLeaseTtl(step) === undefined;
+  return step.kind === 'leaseGrant';
 }
 
 /** Returns the noun that error messages use for the effect of a request, or undefined if the request has no effect. */

@@ -2,7 +2,11 @@
  * Throttles writes while the storage engine's compactions fall behind, so that writes need not be rejected later. The allowed
  * rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by a millisecond for
  * the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
+ *
+ * Writes also wait while those that are not applied yet could use up the memory quota.
  */
+import { TXN_TREE_OPERATIONS_MAX } from '../kv/operation.ts';
+import { VERSION_OVERHEAD_BYTES } from '../storage/memory-engine.ts';
 
 /** The write rate is averaged over this period. */
 const AVERAGING_PERIOD_MS = 5000;
@@ -12,6 +16,8 @@ const BYTES_PER_MS_MIN = 1024;
 const BURST_MS = 50;
 /** The minimum length of a pause. All waiting writes are retried after each pause. */
 const PAUSE_MS_MIN = 5;
+/** Writes in flight may take this much memory even in a full store, so that renewals and deletions are still batched. */
+const IN_FLIGHT_BYTES_MIN = 2 ** 20;
 
 /** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
 export class BackPressure {
@@ -23,6 +29,8 @@ export class BackPressure {
   #appliedBytes = 0;
   /** The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget. */
   #budgetBytes = 0;
+  /** The memory that further writes may take before all earlier ones must have been applied. */
+  #memoryBudgetBytes = Infinity;
   /** The time at which writes are admitted again. */
   pausedUntilMs: number = -Infinity;
 
@@ -46,10 +54,18 @@ export class BackPressure {
     this.#pressurePercent = pressurePercent;
     const rate = this.#throttledBytesPerMs;
     this.#budgetBytes = Math.min(this.#budgetBytes + rate * elapsedMs, rate * BURST_MS);
+    if (this.#memoryBudgetBytes <= 0) this.pausedUntilMs = nowMs + PAUSE_MS_MIN;
+  }
+
+  /** @param spareBytes the unused memory quota when the whole log is applied, or undefined if writes must wait until then */
+  resetMemoryBudget(spareBytes: number | undefined): void {
+    // Only half is used at once, so that the history can be compacted before overwrites fill the store.
+    this.#memoryBudgetBytes = spareBytes === undefined ? 0 : Math.max(spareBytes / 2, IN_FLIGHT_BYTES_MIN);
   }
 
   /** In the state `paused`, writes wait. In the state `rejecting`, they are rejected, because the engine can take no more. */
   get state(): 'open' | 'paused' | 'rejecting' {
+    if (this.#memoryBudgetBytes <= 0) return 'paused';
     if (this.#pressurePercent <= 0) return 'open';
     if (this.#pressurePercent >= 100) return 'rejecting';
     return this.#lastUpdateMs >= this.pausedUntilMs ? 'open' : 'paused';
@@ -60,6 +76,8 @@ export class BackPressure {
   }
 
   recordAdmitted(bytes: number): void {
+    // The command is not decoded here, so it counts as the most puts that it could hold, at ten bytes each.
+    this.#memoryBudgetBytes -= bytes + Math.min(bytes / 10, TXN_TREE_OPERATIONS_MAX) * VERSION_OVERHEAD_BYTES;
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;

@@ -100,4 +100,6 @@ export interface NodeOptions {
    * snapshot. Default 4 MiB. A value of 0 disables the check.
    */
   readonly reserveBytes?: number;
+  /** The quota of the memory engine (memory-quota.ts). By default there is none. */
+  readonly memoryBytesMax?: number | undefined;
 }

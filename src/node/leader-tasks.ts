@@ -39,7 +39,8 @@ export interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'findDueCompaction'>;
-  readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
+  readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'isAnyNodeExhausted' | 'step'>;
+  readonly memoryQuota: { readonly spareBytes: number };
   readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes'>;
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -59,6 +60,8 @@ export class LeaderTasks {
   #pendingCompaction: PendingCompaction | undefined;
   #compactionRetryMs = -Infinity;
   #leasesDueMs = Infinity;
+  /** The end of the extra time that this leader gave all leases when it took over. */
+  #graceUntilMs = -Infinity;
   #nextProposalId = -1;
 
   constructor(node: LeaderTasksContext) {
@@ -87,6 +90,9 @@ export class LeaderTasks {
     // Leadership is tracked even while the disk is not writable, so that a deposed leader stops advancing the lease clock.
     if (leaderTerm !== this.#leaderTerm) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.syncToCheckpoint(nowMs);
+    // A node that cannot write rejects renewals. If the previous leader did so, it reports its exhaustion to the new one.
+    if (!quota.canWrite || (nowMs < this.#graceUntilMs && raft.isAnyNodeExhausted))
+      this.#clock.renewalsRejectedAtMs = nowMs;
     if (leaderTerm === undefined || !quota.canWrite) return false;
     const proposals = this.#collectLeaseOperations(nowMs).map((operation) => this.#createProposal(operation));
     const revision = this.#findCompactionRevision(nowMs);
@@ -122,6 +128,8 @@ export class LeaderTasks {
    * revocation is proposed again.
    */
   handleOutcome(outcome: RequestOutcome, nowMs: number): void {
+    // If no majority could write this proposal, such as a checkpoint of the lease clock, renewals have failed too.
+    if (!outcome.ok && outcome.reason.kind === 'exhaustion') this.#clock.renewalsRejectedAtMs = nowMs;
     const leaseId = this.#leaseIdByProposal.get(outcome.id);
     if (leaseId !== undefined) this.#revokingLeaseIds.delete(leaseId);
     this.#leaseIdByProposal.delete(outcome.id);
@@ -141,6 +149,7 @@ export class LeaderTasks {
     this.#pendingCompaction = undefined;
     // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
+    this.#graceUntilMs = nowMs + 2 * electionMs;
     if (term !== undefined) return this.#clock.becomeLeader(nowMs, 2 * electionMs);
     this.#clock.stepDown();
     this.#leasesDueMs = Infinity;
@@ -171,8 +180,10 @@ export class LeaderTasks {
     const dueRevision = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
     if (dueRevision !== undefined) return dueRevision;
     const bytesMax = this.#historyBytesMax;
-    if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
-    if (bytesMax === 0) return revision;
+    if (revision === compactedRevision) return undefined;
+    // Even if `historyBytes` is 0, the engine may hold the versions that the compacted revision has replaced.
+    if (bytesMax === 0 && (historyBytes > 0 || compactedRevision > 0)) return revision;
+    if (historyBytes <= bytesMax) return undefined;
     const middleRevision = Math.ceil((compactedRevision + revision) / 2);
     // If a few values are large, compacting half of the revisions may free hardly any bytes. The engine therefore computes the
     // revision that frees enough. That revision is incremented, because a compaction keeps the changes at its own revision.
@@ -180,27 +191,28 @@ export class LeaderTasks {
     return Math.min(revision, Math.max(middleRevision, neededRevision));
   }
 
-  /** The size limit of the history. It is 0 on a full disk, where the history is the first thing to be dropped. */
+  /** The size limit of the history. It is 0 in a full store, where the history is the first thing to be dropped. */
   get #historyBytesMax(): number {
-    const { machine, options, raft, quota } = this.#node;
-    if (options.historyBytesMax !== undefined) return options.historyBytesMax;
+    const { machine, options, raft, quota, memoryQuota } = this.#node;
+    const memoryBytesMax = Math.max(0, memoryQuota.spareBytes / 4);
+    if (options.historyBytesMax !== undefined) return Math.min(options.historyBytesMax, memoryBytesMax);
     if (raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, liveBytes } = machine.store;
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
     const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, liveBytes * HISTORY_RATIO_MAX);
-    return Math.max(0, Math.min(usualBytesMax, quota.spareBytes / 4));
+    return Math.max(0, Math.min(usualBytesMax, quota.spareBytes / 4, memoryBytesMax));
   }
 
   #createProposal(operation: Operation): Proposal {
-    const proposal = {
+    const proposal: Proposal = {
       id: this.#nextProposalId--,
       payload: encodeCommand({ kind: 'operation', operation, session: undefined }),
+      freesSpace: true,
     };
     if (operation.kind === 'leaseRevoke') {
       this.#revokingLeaseIds.add(operation.id);
       this.#leaseIdByProposal.set(proposal.id, operation.id);
     }
-    // Every command except a checkpoint of the lease clock frees space.
-    return operation.kind === 'leaseClock' ? proposal : { ...proposal, freesSpace: true };
+    return proposal;
   }
 }

@@ -18,7 +18,7 @@ import { CorruptionCheck } from './corruption-check.ts';
 const REJECTED_CONNECTION_MS = 10_000;
 
 export interface PeersContext extends EventSink {
-  readonly options: Pick<NodeOptions, 'id'>;
+  readonly options: Pick<NodeOptions, 'id' | 'memoryBytesMax'>;
   readonly outbox: Pick<Outbox, 'add' | 'drop'>;
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
@@ -200,8 +200,10 @@ export class Peers {
   }
 
   #sendHello(ids: readonly NodeId[]): void {
+    const { memoryBytesMax } = this.#node.options;
     for (const id of ids) {
-      this.#node.outbox.add(id, this.#node.handshakes.createHello(id, this.#clientAddress));
+      const hello = this.#node.handshakes.createHello(id, this.#clientAddress);
+      this.#node.outbox.add(id, memoryBytesMax === undefined ? hello : { ...hello, memoryBytesMax });
       if (this.#failureReason !== '') this.#node.outbox.add(id, { kind: 'alarm', reason: this.#failureReason });
     }
   }

@@ -27,6 +27,7 @@ export interface StatusContext {
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly memoryQuota: { readonly problem: string | undefined };
   readonly handshakes: Pick<Handshakes, 'isRejected'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
@@ -46,7 +47,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
     walBytes: logStore.walBytes,
     snapshotIndex: checkpoints.position.index,
-    storage: quota.state,
+    storage: quota.state === 'ok' && node.memoryQuota.problem !== undefined ? 'full' : quota.state,
     problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,
@@ -102,9 +103,9 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   return summaries;
 }
 
-function listProblems({ raft, quota, peers, env }: StatusContext): readonly string[] {
+function listProblems({ raft, quota, memoryQuota, peers, env }: StatusContext): readonly string[] {
   const failureProblems = quota.failureReason === undefined ? [] : [`It has stopped: ${quota.failureReason}`];
-  const quotaProblems = quota.problem === undefined ? [] : [quota.problem];
+  const quotaProblems = [quota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
     abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];

@@ -22,13 +22,16 @@ export class ExhaustionTracker {
     this.#leaderSinceMs = core.nowMs;
   }
 
+  /** Whether this leader or any follower has run out of a resource. */
+  get isAnyExhausted(): boolean {
+    return this.#core.isOutOfResources || [...this.#progress.values()].some((progress) => progress.isOutOfResources);
+  }
+
   /** Whether no majority can write, so that an entry appended now would not be committed. */
   get lacksWriteQuorum(): boolean {
     const { id, isOutOfResources, quorums } = this.#core;
-    const isAnyExhausted =
-      isOutOfResources || [...this.#progress.values()].some((progress) => progress.isOutOfResources);
     const canWrite = (voter: NodeId): boolean => (voter === id ? !isOutOfResources : this.#canWrite(voter));
-    return isAnyExhausted && !isMajority(quorums, canWrite);
+    return this.isAnyExhausted && !isMajority(quorums, canWrite);
   }
 
   /**

@@ -213,7 +213,7 @@ export type Input =
 export interface Proposal {
   readonly id: number;
   readonly payload: Uint8Array;
-  /** The proposal frees disk space, so the leader accepts it even if no majority can write at the moment. */
+  /** The proposal frees space or adds no data, so the leader accepts it even if no majority can write at the moment. */
   readonly freesSpace?: true;
 }
 

@@ -54,6 +54,7 @@ export class RequestFixture {
         get leader() {
           return node.leader?.id ?? 0;
         },
+        lacksWriteQuorum: false,
         step: (_nowMs, input) => void this.#coreInputs.push(input),
       },
       get machine() {
@@ -77,6 +78,7 @@ export class RequestFixture {
           recordAdmitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
         };
       },
+      memoryQuota: { problem: undefined },
       engine: { pressurePercent: 0 },
       forward: (to, id, request) => void this.#forwards.push({ to, id, request }),
     });

@@ -242,7 +242,7 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
 const RESOURCE_EXHAUSTED = 'short';
 /** Labels for the `storage` field of a status. */
 const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
-  ['full', 'disk full'],
+  ['full', 'full'],
   [RESOURCE_EXHAUSTED, 'cannot write'],
 ]);
 

@@ -1,12 +1,12 @@
 /**
- * Implements etcd's `Alarm`. A node raises no alarms: `Status` and `/readyz` report its problems, and it accepts writes again by
- * itself when its disk has free space. The test server (`oxide-etcd`) lets clients raise `NOSPACE`, so that they can test how they handle a full
- * store.
+ * Implements etcd's `Alarm`. A node lists `NOSPACE` while its disk or its memory quota is full, and clears the alarm by itself. The
+ * test server (`oxide-etcd`) also lets clients raise `NOSPACE`, so that they can test how they handle a full store.
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { respond, unary } from './context.ts';
 import { TOO_MANY_REQUESTS } from './errors.ts';
+import { readStatus } from './members.ts';
 
 /** As in etcd, an alarm may name any member id, so the number of alarms needs a limit. */
 const ALARMS_MAX = 1024;
@@ -18,6 +18,8 @@ const CANNOT_RAISE = new EtcdError(
 /** Lists the alarms, or raises or clears one alarm. The response contains the listed, raised or cleared alarms. */
 export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, memberID, alarm }, output) => {
   const raisedAlarms = context.service.testControls?.noSpaceAlarms;
+  const respondWith = (ids: readonly bigint[]): void =>
+    respond(output, { header: context.createHeader(), alarms: ids.map((id) => ({ memberID: id, alarm: 'NOSPACE' })) });
   let memberIds: readonly bigint[] = [];
   if (action === 'ACTIVATE') {
     if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
@@ -26,7 +28,9 @@ export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, 
     memberIds = [memberID];
   } else if (action === 'DEACTIVATE') {
     if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
-  } else if (alarm === 'NONE' || alarm === 'NOSPACE') memberIds = [...(raisedAlarms ?? [])];
-  const alarms = memberIds.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
-  respond(output, { header: context.createHeader(), alarms });
+  } else if (alarm === 'NONE' || alarm === 'NOSPACE')
+    return readStatus(context, output, ({ raft, storage }) =>
+      respondWith([...new Set([...(raisedAlarms ?? []), ...(storage === 'full' ? [BigInt(raft.id)] : [])])]),
+    );
+  respondWith(memberIds);
 });

@@ -46,6 +46,8 @@ export interface SimNodeSettings {
   readonly historyBytesMax?: number;
   /** A node rejects client writes when its disk has less free space than this. */
   readonly reserveBytes: number;
+  /** See `NodeOptions.memoryBytesMax`. */
+  readonly memoryBytesMax?: number | undefined;
   readonly storage: StorageChoice;
   /** The name of the mutant that this run uses, or undefined for a correct node. */
   readonly mutantName: string | undefined;

@@ -5,7 +5,7 @@ import { textToLatin1 } from '../../lib/bytes.ts';
 import { throwBadRequest } from '../../lib/errors.ts';
 import { type KeyRange, createSingleKeyRange, createPrefixRange, overlaps } from '../../lib/key-range.ts';
 import { type NodeService, type Reply, type Request, createErrorReply } from '../../net/protocol.ts';
-import { decodeWriteOperation } from '../../net/request-kinds.ts';
+import { addsData, decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
@@ -71,8 +71,7 @@ export class RequestFaults {
   /** Returns a `submit` function that applies the oldest matching fault to each request. */
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
-      if (this.noSpaceAlarms.size > 0 && needsSpace(decodeWriteOperation(request)?.operation))
-        return onReply(NO_SPACE_REPLY);
+      if (this.noSpaceAlarms.size > 0 && addsData(request)) return onReply(NO_SPACE_REPLY);
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
       const respond = (reply: Reply): void => {
@@ -136,10 +135,4 @@ function listRanges(call: Operation | Query): readonly KeyRange[] {
     return [...call.compares.map(({ range }) => range), ...[...call.success, ...call.failure].flatMap(listRanges)];
   if ('range' in call) return [call.range];
   return 'key' in call ? [createSingleKeyRange(call.key)] : [];
-}
-
-/** Whether a call may add data. As in etcd, a put in either branch of a transaction counts. */
-function needsSpace(call: Operation | Query | undefined): boolean {
-  if (call?.kind === 'txn') return [...call.success, ...call.failure].some(needsSpace);
-  return call?.kind === 'put' || call?.kind === 'leaseGrant';
 }

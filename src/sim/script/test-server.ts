@@ -5,6 +5,7 @@
 import { getErrorMessage } from '../../lib/errors.ts';
 import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
+import { computeHeapQuota } from '../../cluster/heap-quota.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';
@@ -57,6 +58,7 @@ export class TestServer {
       quiesceAfterMs: 1,
       autoAdvances: true,
       isInstant: true,
+      memoryBytesMax: Math.floor(computeHeapQuota(1) / nodes),
     });
     const testServer = new TestServer(cluster, options);
     try {

@@ -33,6 +33,7 @@ export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'i
   readonly quiesceAfterMs?: number | undefined;
   /** Whether turns and healthy links take no virtual time, as in the test server. See `VirtualClusterOptions`. */
   readonly isInstant?: boolean | undefined;
+  readonly memoryBytesMax?: number | undefined;
 }
 
 /** The minimum election timeout. */
@@ -163,6 +164,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       segmentBytesMax: 1024 * 1024,
       ...(isInstant ? TEST_SERVER_HISTORY_LIMITS : { historyRevisions: RETAINED_WRITES }),
       reserveBytes: 0,
+      memoryBytesMax: settings.memoryBytesMax,
       storage: { kind: engine, options: isInstant ? {} : { memtableBytesMax: DEMO_MEMTABLE_BYTES } },
       mutantName,
     },

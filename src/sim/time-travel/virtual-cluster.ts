@@ -91,6 +91,8 @@ export interface VirtualClusterOptions
    * not recorded, so it cannot be rewound. The test server uses this mode. It requires `autoAdvances`. Default false.
    */
   readonly isInstant?: boolean;
+  /** The memory quota of each node. By default there is none. */
+  readonly memoryBytesMax?: number;
   /** If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default false. */
   readonly isManual?: boolean;
 }
@@ -151,8 +153,8 @@ export class VirtualCluster implements InteractiveCluster {
 
   private constructor(options: VirtualClusterOptions, data: ClusterData) {
     const { nodeIds, initialMembers, clusterName, engine } = data.identity;
-    const { seed, quiesceAfterMs, isTraced, isInstant } = options;
-    const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant };
+    const { seed, quiesceAfterMs, isTraced, isInstant, memoryBytesMax } = options;
+    const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant, memoryBytesMax };
     [this.#options, this.#data] = [options, data];
     this.#host = this.#createHost(seed);
     const run = new VirtualRun({
