@@ -8,7 +8,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess } from './processes.ts';
-import { requireKernel } from '../support/requirements.ts';
+import { probeMount, requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEY_COUNT = 60;
@@ -85,17 +85,6 @@ async function writeAllKeys(client: JsonLinesClient): Promise<void> {
 async function expectAllKeysReadable(client: JsonLinesClient): Promise<void> {
   for (let i = 0; i < KEY_COUNT; i++) {
     expect(await client.get(`k${i}`)).toContain('vvv');
-  }
-}
-
-/** Throws unless a file system can be mounted here. */
-function probeMount(): void {
-  const mountPoint = mkdtempSync(join(tmpdir(), 'oxide-kv-mount-'));
-  try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', mountPoint], { stdio: 'pipe' });
-    execFileSync('umount', [mountPoint]);
-  } finally {
-    rmSync(mountPoint, { recursive: true, force: true });
   }
 }
 

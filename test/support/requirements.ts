@@ -6,7 +6,9 @@
  * @example
  * test('responds to curl', requirePrograms('curl'), async () => { … });
  */
-import { existsSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import type { TestOptions } from 'vitest';
 
@@ -52,5 +54,16 @@ export function requireKernel(programs: readonly string[], probe: () => void): T
   } catch (error) {
     const skipReason = `the kernel refuses: ${String(error).replaceAll(/\s+/g, ' ').trim()}`;
     return { skip: true, meta: { skipReason, isRefusedByKernel: true } };
+  }
+}
+
+/** Throws unless a file system can be mounted here. */
+export function probeMount(): void {
+  const mountPoint = mkdtempSync(join(tmpdir(), 'oxide-kv-mount-'));
+  try {
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', mountPoint], { stdio: 'pipe' });
+    execFileSync('umount', [mountPoint]);
+  } finally {
+    rmSync(mountPoint, { recursive: true, force: true });
   }
 }

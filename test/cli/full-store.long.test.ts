@@ -1,0 +1,184 @@
+/** Fills the heap and the disk of three real nodes, while clients hold a lock, renew a lease and watch. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { connect } from '../../src/client.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { probeMount, requireKernel } from '../support/requirements.ts';
+import { CliProcess } from './processes.ts';
+
+const TTL_MS = 4000;
+const WAIT = { timeout: 30_000, interval: 100 };
+const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
+const SMALL_HEAP = { NODE_OPTIONS: '--max-old-space-size=48' };
+const SERVICE_KEY = btoa('service');
+
+let directory = '';
+let port = 0;
+let servers: CliProcess[] = [];
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-full-'));
+  port = await findFreePorts(6);
+});
+
+afterEach(async () => {
+  await killServers();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+async function killServers(): Promise<void> {
+  await Promise.all(servers.map((server) => server.stop('SIGKILL')));
+  servers = [];
+}
+
+/** Starts three nodes in the threads of one process. */
+async function serve(): Promise<void> {
+  const args = ['serve', '--data', join(directory, 'data'), '--client-port', String(port), '--json', '--events'];
+  const server = new CliProcess(args, { env: SMALL_HEAP });
+  servers.push(server);
+  await server.waitForOutput(/"ready"/);
+}
+
+function formatPeer(node: number): string {
+  return `127.0.0.1:${port + 3 + node}`;
+}
+
+/** Starts three processes. The election timeout is long, since no lock can be renewed during an election on a busy machine. */
+async function startNodes(engine: string, lastNodeEnv: Record<string, string> = {}): Promise<void> {
+  servers = [0, 1, 2].map((node) => {
+    const peers = [0, 1, 2].filter((other) => other !== node).map(formatPeer);
+    const addresses = [
+      '--addr',
+      formatPeer(node),
+      '--client-addr',
+      `127.0.0.1:${port + node}`,
+      '--peers',
+      peers.join(','),
+    ];
+    const args = ['--data', join(directory, `n${node}`), '--engine', engine, '--election-ms', '1500'];
+    return new CliProcess(['node', ...args, ...addresses], { env: node === 2 ? lastNodeEnv : {} });
+  });
+  await vi.waitFor(async () => {
+    for (const node of [0, 1, 2]) expect(await call('kv/put', { key: btoa('a') }, node)).toContain('"header"');
+  }, WAIT);
+}
+
+/** Calls etcd's JSON gateway at the node with this offset, and returns the text of the response. */
+async function call(path: string, body: unknown, node = 0): Promise<string> {
+  const response = await fetch(`http://127.0.0.1:${port + node}/v3/${path}`, {
+    method: 'POST',
+    body: JSON.stringify(body),
+  });
+  return await response.text();
+}
+
+/** Writes new keys through all nodes until each writer is rejected. Returns the number of acknowledged keys. */
+async function fill(valueBytes: number, keysPerTxn: number): Promise<number> {
+  const value = btoa('v'.repeat(valueBytes));
+  let nextKey = 0;
+  let keyCount = 0;
+  const createPut = (): unknown => ({ request_put: { key: btoa(`data/${nextKey++}`), value } });
+  const write = async (node: number): Promise<void> => {
+    for (;;) {
+      const response = await call('kv/txn', { success: Array.from({ length: keysPerTxn }, createPut) }, node);
+      if (response.includes(NO_SPACE)) return;
+      if (response.includes('"succeeded":true')) keyCount += keysPerTxn;
+    }
+  };
+  await Promise.all([0, 1, 2, 0, 1, 2].map(write));
+  return keyCount;
+}
+
+async function deleteDataAndWrite(): Promise<void> {
+  expect(await call('kv/deleterange', { key: btoa('data/'), range_end: btoa('data0') })).toContain('"deleted"');
+  await vi.waitFor(async () => {
+    for (const node of [0, 1, 2]) {
+      expect(await call('maintenance/alarm', {}, node)).not.toContain('NOSPACE');
+      expect(await call('kv/put', { key: btoa('again') }, node)).toContain('"header"');
+    }
+  }, WAIT);
+}
+
+async function expectAlarm(): Promise<void> {
+  await vi.waitFor(async () => expect(await call('maintenance/alarm', {})).toContain('NOSPACE'), WAIT);
+}
+
+/** Runs `work` while one client holds a lock, one renews a lease, and one watches both. Checks that none of them was disturbed. */
+async function runUnderClients(work: () => Promise<void>): Promise<void> {
+  const client = await connect([0, 1, 2].map((i) => `127.0.0.1:${port + i}`));
+  onTestFinished(() => client.close());
+  await call('lease/grant', { ID: 1, TTL: TTL_MS / 1000 });
+  await call('kv/put', { key: SERVICE_KEY, lease: 1 });
+  const renewals = setInterval(() => void call('lease/keepalive', { ID: 1 }, 1).catch(() => undefined), TTL_MS / 8);
+  onTestFinished(() => clearInterval(renewals));
+  const firstChange = client.watch('service')[Symbol.asyncIterator]().next();
+  firstChange.catch(() => undefined);
+  await client.lock(
+    'lock',
+    async (signal, _token, fencedClient) => {
+      await work();
+      expect(signal.aborted, `the lock was lost:\n${servers.flatMap(({ lines }) => lines.slice(-30)).join('\n')}`).toBe(
+        false,
+      );
+      await fencedClient.set('service', 'done');
+    },
+    { ttlMs: 2 * TTL_MS },
+  );
+  // The first change would be a deletion if the lease had expired.
+  expect((await firstChange).value).toMatchObject({ value: Buffer.from('done') });
+  clearInterval(renewals);
+  for (const server of servers) expect(server.out + server.err).not.toMatch(/out of memory|is down|stops voting/);
+}
+
+describe('a full heap', () => {
+  test('loses no lock, survives a restart, and has room again after a deletion', async () => {
+    await serve();
+    await runUnderClients(async () => {
+      expect(await fill(1000, 128)).toBeGreaterThan(8000);
+      await expectAlarm();
+      await sleep(1.5 * TTL_MS);
+      await deleteDataAndWrite();
+    });
+    const keyCount = await fill(10_000, 16);
+    await killServers();
+    await serve();
+    const range = { key: btoa('data/'), range_end: btoa('data0'), count_only: true };
+    // A read may time out while the nodes replay their logs.
+    await vi.waitFor(
+      async () => expect(Number(JSON.parse(await call('kv/range', range)).count)).toBeGreaterThanOrEqual(keyCount),
+      WAIT,
+    );
+    await deleteDataAndWrite();
+  }, 120_000);
+
+  test('is prevented on the node that has the smallest one', async () => {
+    await startNodes('memory', SMALL_HEAP);
+    expect(await fill(100_000, 4)).toBeLessThan(200);
+    await deleteDataAndWrite();
+  }, 120_000);
+});
+
+describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'umount'], probeMount), (engine) => {
+  beforeEach(() => {
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=48m', 'tmpfs', directory]);
+  });
+
+  afterEach(async () => {
+    await killServers();
+    execFileSync('umount', ['-l', directory]);
+  });
+
+  test('loses no lock, and has room again after a deletion', async () => {
+    await startNodes(engine);
+    await runUnderClients(async () => {
+      expect(await fill(10_000, 4)).toBeGreaterThan(200);
+      await sleep(1.5 * TTL_MS);
+      await fill(10_000, 4);
+      await deleteDataAndWrite();
+    });
+  }, 120_000);
+});
