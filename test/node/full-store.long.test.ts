@@ -102,34 +102,41 @@ describe.each([
 
 describe('a lease that could not be renewed on completely full disks', () => {
   // The nodes are numbered from the leader, which is 0.
-  test.each([
+  const outages = [
     { name: 'a single node', nodes: 1, full: [0], freed: [0] },
     { name: 'all nodes', nodes: 3, full: [0, 1, 2], freed: [0, 1, 2] },
     { name: 'all nodes, and the leader stays full', nodes: 3, full: [0, 1, 2], freed: [1, 2] },
     { name: 'the followers', nodes: 3, full: [1, 2], freed: [1, 2] },
-    { name: 'a majority, and the node that was never full takes over', nodes: 3, full: [0, 1], freed: [1] },
-  ])('lasts for its whole time to live afterwards: $name', ({ nodes, full, freed }) => {
-    const store = new TestStore({ nodes });
-    const { leader } = store;
-    const toIds = (offsets: readonly number[]): number[] => offsets.map((i) => ((leader - 1 + i) % nodes) + 1);
-    store.putWithLease('renewed', 1n);
-    store.wait(1500);
-    store.setFreeBytes(toIds(full), 0);
-    store.wait(1500);
-    // A client of etcd needs the node's session, which cannot be opened now, so its renewals never reach the log.
-    const options = { forward: true, retryInNodeSession: true };
-    for (let i = 0; i < 10; i++) {
-      const renewal = store.network.submit(leader, createWriteRequest(RENEWAL), options);
-      store.network.runUntil(() => renewal.outcome !== undefined, 5000);
-      expect(renewal.outcome).toMatchObject({ kind: 'error' });
-      store.wait(1000);
-    }
-    store.setFreeBytes(toIds(freed), Infinity);
-    store.wait(TTL_MS - 1500);
-    expect(store.has('renewed')).toBe(true);
-    store.wait(TTL_MS);
-    expect(store.has('renewed')).toBe(false);
-  });
+    { name: 'a majority, and the leader stays full', nodes: 3, full: [0, 1], freed: [1] },
+  ];
+  // The seed decides which node leads afterwards.
+  test.each(outages.flatMap((outage) => [1, 2, 3].map((seed) => ({ ...outage, seed }))))(
+    'lasts for its whole time to live afterwards: $name, seed $seed',
+    ({ nodes, full, freed, seed }) => {
+      const store = new TestStore({ nodes, seed });
+      const { leader } = store;
+      const toIds = (offsets: readonly number[]): number[] => offsets.map((i) => ((leader - 1 + i) % nodes) + 1);
+      store.putWithLease('renewed', 1n);
+      store.wait(1200);
+      store.setFreeBytes(toIds(full), 0);
+      // This write blocks the disks. If a checkpoint of the lease clock did so, it would set the next leader's clock back.
+      store.network.submit(leader, createWriteRequest(createPut('a', VALUE)));
+      store.wait(1500);
+      // A client of etcd needs the node's session, which cannot be opened now, so its renewals never reach the log.
+      const options = { forward: true, retryInNodeSession: true };
+      for (let i = 0; i < 10; i++) {
+        const renewal = store.network.submit(leader, createWriteRequest(RENEWAL), options);
+        store.network.runUntil(() => renewal.outcome !== undefined, 5000);
+        expect(renewal.outcome).toMatchObject({ kind: 'error' });
+        store.wait(1000);
+      }
+      store.setFreeBytes(toIds(freed), Infinity);
+      store.wait(TTL_MS - 1500);
+      expect(store.has('renewed')).toBe(true);
+      store.wait(TTL_MS);
+      expect(store.has('renewed')).toBe(false);
+    },
+  );
 });
 
 describe('the memory quota', () => {
