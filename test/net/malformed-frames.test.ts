@@ -57,8 +57,12 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
       'beyond totalBytes',
     ],
     ['an unknown outcome of a snapshot transfer', [8, 5, 3, 4], 'an unknown enum value'],
-    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2], 'too many items (3)'],
-    ['a list that announces four billion items', [2, 'c', { count: 0xffff_ffff }, 1, 2], 'too many items (4294967295)'],
+    ['fewer initial members than their count announces', [2, 0, 'c', { count: 3 }, 1, 2], 'too many items (3)'],
+    [
+      'a list that announces four billion items',
+      [2, 0, 'c', { count: 0xffff_ffff }, 1, 2],
+      'too many items (4294967295)',
+    ],
   ])('rejects %s', (_, fields, reason) => {
     const frame = encodeRawFrame(...fields);
     expect(ENVELOPES_CODEC.decodeIfValid(frame)).toBeUndefined();
