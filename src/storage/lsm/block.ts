@@ -9,6 +9,8 @@ import { crc32 } from '../checksum.ts';
 
 /** The trailer after the content of each block: its kind (one byte) and its checksum (four bytes). */
 export const TRAILER_BYTES = 5;
+/** The limit of `blockBytes` in a table that is searched. Readers rely on it, so it must never be lowered. */
+export const BLOCK_BYTES_MAX = 8192;
 
 /** Number of entries from one restart point of a data block to the next. A restart point stores its whole key. */
 export const RESTART_INTERVAL = 16;

@@ -2,7 +2,8 @@
  * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are packed into a
  * number, called an abbreviated key (as in PostgreSQL). A search compares whole keys only when their abbreviated keys are equal.
  */
-import type { Block, BlockHandle } from './block.ts';
+import { at } from '../../lib/assert.ts';
+import { BLOCK_BYTES_MAX, type Block, type BlockHandle } from './block.ts';
 
 /** The number of key bytes in an abbreviated key. A double cannot represent more bytes exactly. */
 const ABBREVIATED_KEY_BYTES = 6;
@@ -49,6 +50,14 @@ export class TableIndex {
     for (let stride = 1; end < abbreviatedKeys.length && abbreviatedKeys[end] === abbreviatedKey; stride *= 2)
       end += stride;
     return this.#block.lowerBound(key, revision, this.prefixLength, low, Math.min(end, abbreviatedKeys.length));
+  }
+
+  /**
+   * Whether a block holds one large version, whose key is at or after `end`. The budget of a log entry does not count keys outside
+   * its ranges, so such a block must not be read. The writer gives each version that exceeds the block size a block of its own.
+   */
+  isLargeVersionAfter(blockNumber: number, end: string): boolean {
+    return at(this.handles, blockNumber).bytes > 2 * BLOCK_BYTES_MAX && this.#block.readFirstKey(blockNumber) >= end;
   }
 }
 

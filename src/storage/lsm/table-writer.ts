@@ -36,7 +36,7 @@ import type { File, FileSystem } from '../fs.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
-import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
+import { BLOCK_BYTES_MAX, BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 import { BloomBuilder } from './bloom.ts';
 import { PROPERTIES_CODEC, type Run, type TableMeta, PropertiesCollector, getTablePath } from './table-format.ts';
 
@@ -150,6 +150,7 @@ export class TableFileWriter {
   /** Creates the file. Throws {@link StorageError}. */
   constructor(options: TableWriterOptions) {
     assert(options.blockBytes >= 64, 'blockBytes must be at least 64');
+    assert(options.blockBytes <= BLOCK_BYTES_MAX || options.isTemporary === true, 'blockBytes is too large');
     this.#options = options;
     this.#path = getTablePath(options.directory, options.fileNumber);
     this.#dataBlock = new BlockBuilder(options.blockBytes + 4096);
@@ -180,7 +181,7 @@ export class TableFileWriter {
     assert(this.#collector.add(version), 'Versions must be added in sorted order');
     if (lastVersion?.key !== key) this.#bloom.add(key);
     // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache can
-    // reuse.
+    // reuse. Readers rely on this too: a much larger block has only one version (table-index.ts).
     if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
       const freeBytes = this.#options.blockBytes - this.#dataBlock.byteLength - ENTRY_OVERHEAD_BYTES;
       if (key.length + version.value.length > freeBytes) this.#endBlock(lastVersion);

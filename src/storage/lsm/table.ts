@@ -83,7 +83,7 @@ export class Table {
     const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
     const blockNumber = index.find(key, revision);
-    if (blockNumber === index.handles.length) return undefined;
+    if (blockNumber === index.handles.length || index.isLargeVersionAfter(blockNumber, `${key}\0`)) return undefined;
     return this.#loadBlock(blockNumber).get(key, revision, index.prefixLength);
   }
 
@@ -101,6 +101,7 @@ export class Table {
     let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
+      if (end !== undefined && this.#ensureOpen().index.isLargeVersionAfter(blockNumber, end)) return;
       const block =
         readCount > CACHED_BLOCKS_PER_SCAN ? this.#loadBlockUncached(blockNumber) : this.#loadBlock(blockNumber);
       const isFirstBatch = interval === undefined;

@@ -1,5 +1,5 @@
 /** Tests that lookups and scans of a table return the versions that were written. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
@@ -30,6 +30,28 @@ describe('a table', () => {
     expect(meta.bytes).toBeGreaterThan(1_000_000);
     table.verify();
     expect(normalizeVersions(table.scanUncached())).toEqual(normalizeVersions(versions));
+    table.close();
+  });
+
+  test('does not read a large value for a lookup or a scan that ends before its key', () => {
+    const keys = Array.from({ length: 20 }, (_, i) => `key-${10 + i}`);
+    const versions = keys.flatMap((key) => [put(key, 5, 'small'), put(`${key}/large`, 5, 'v'.repeat(20_000))]);
+    const fs = createTableDisk();
+    const cache = new BlockCache(0);
+    const table = openTable(fs, writeVersions(fs, versions), cache);
+    const allocateSpy = vi.spyOn(cache, 'allocate');
+    for (const key of keys) {
+      expect([...table.scan({ start: `${key}/a`, end: `${key}/large` })]).toEqual([]);
+      expect([...table.scan({ start: key, end: `${key}/b` })]).toMatchObject([{ key }]);
+      // The Bloom filter lets about one absent key in a hundred pass.
+      for (let i = 0; i < 100; i++) expect(table.get(`${key}/${i}`, 5)).toBeUndefined();
+    }
+    expect(Math.max(...allocateSpy.mock.calls.flat())).toBeLessThan(1000);
+    for (const version of versions) {
+      const { key, value } = version;
+      expect(table.get(key, 5)?.value).toBe(value);
+      expect(normalizeVersions(table.scan({ start: key, end: `${key}\0` }))).toEqual(normalizeVersions([version]));
+    }
     table.close();
   });
 
