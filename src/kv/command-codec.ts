@@ -203,14 +203,14 @@ export function encodeCommand(command: Command): Uint8Array {
 }
 
 /**
- * Decodes the command in `bytes[start..end)`.
+ * Decodes the command in `bytes[start..end)`. Only a request may be given a `totalItemsMax`, since every entry must stay readable.
  *
  * @throws CorruptionError when the bytes are not a command. A replica that cannot read a committed entry must stop: if it skipped the
  *   entry, its state would diverge
  */
-export function decodeCommand(bytes: Uint8Array, start?: number, end?: number): Command {
+export function decodeCommand(bytes: Uint8Array, start?: number, end?: number, totalItemsMax?: number): Command {
   try {
-    return COMMAND.decode(bytes, start, end);
+    return COMMAND.decode(bytes, start, end, totalItemsMax);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
     throw new CorruptionError(error.message, { cause: error });

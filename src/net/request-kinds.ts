@@ -7,6 +7,7 @@ import { CorruptionError } from '../lib/errors.ts';
 import {
   type ErrorReply,
   type LeaderRequest,
+  LIMITS,
   type ReadRequest,
   type Request,
   type WriteRequest,
@@ -21,7 +22,7 @@ export function createWriteRequest(operation: Operation, session?: CommandSessio
 export function decodeWriteOperation(request: Request): Extract<Command, { readonly kind: 'operation' }> | undefined {
   if (request.kind !== 'write') return undefined;
   try {
-    const command = decodeCommand(request.command);
+    const command = decodeCommand(request.command, 0, request.command.length, LIMITS.messageItemsMax);
     return command.kind === 'operation' ? command : undefined;
   } catch (error) {
     if (error instanceof CorruptionError) return undefined;

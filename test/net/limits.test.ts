@@ -4,7 +4,7 @@
  */
 import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
-import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createPut, createTxn } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { CLIENT_FRAME_CODEC } from '../../src/net/codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -13,7 +13,7 @@ import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
-import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
+import { OPEN_SESSION, createWriteRequest, decodeWriteOperation } from '../../src/net/request-kinds.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
 const { keyBytesMax, putKeyBytesMax, requestBytesMax } = LIMITS;
@@ -171,5 +171,26 @@ describe('a write that a node accepts', () => {
       machine.apply(acceptedCount, command);
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 50);
+  });
+});
+
+test('a write with too many nested items is refused while it is decoded, but can be replayed from a log', () => {
+  const inner = createTxn(
+    [],
+    Array.from({ length: 1000 }, () => createDelete('')),
+  );
+  const request = createWriteRequest(
+    createTxn(
+      [],
+      Array.from({ length: 100 }, () => inner),
+    ),
+  );
+  expect(validateRequest(request)).toMatchObject({
+    code: 'bad_request',
+    message: expect.stringMatching(/too many items/),
+  });
+  expect(decodeWriteOperation(request)?.operation.kind).toBeUndefined();
+  expect(new StateMachine(new MemoryEngine()).apply(1, request.command)).toMatchObject({
+    result: { reason: 'tooManyOperations' },
   });
 });

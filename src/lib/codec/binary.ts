@@ -98,8 +98,9 @@ const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
       },
       read(reader) {
         const values: unknown[] = [];
-        for (let remaining = reader.count(max, encoding.bytesMin); remaining > 0; remaining--)
-          values.push(encoding.read(reader));
+        const count = reader.count(Math.min(max, reader.itemsLeft), encoding.bytesMin);
+        reader.itemsLeft -= count;
+        while (values.length < count) values.push(encoding.read(reader));
         return values;
       },
     };

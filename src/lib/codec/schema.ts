@@ -228,9 +228,10 @@ export interface Codec<T> {
   /**
    * Byte strings in the result are views of `input`. They keep it alive, and it must not change while they are in use.
    *
+   * @param totalItemsMax limits the items of all lists together. Default: no limit
    * @throws OxideError `bad_request` for any input that `encode` would not produce
    */
-  readonly decode: (input: Uint8Array, start?: number, end?: number) => T;
+  readonly decode: (input: Uint8Array, start?: number, end?: number, totalItemsMax?: number) => T;
   /** Like {@link decode}, but accepts a value of any type and returns undefined instead of throwing. */
   readonly decodeIfValid: (input: unknown) => T | undefined;
 }
@@ -247,8 +248,9 @@ export function createCodec<T>(messageName: string, schema: Schema<T>): Codec<T>
 
 /** Like {@link createCodec}, but takes a hand-written encoding. */
 export function createCustomCodec<T>(messageName: string, encoding: BinaryEncoding<T>): Codec<T> {
-  const decode: Codec<T>['decode'] = (input, start = 0, end = input.length) => {
+  const decode: Codec<T>['decode'] = (input, start = 0, end = input.length, totalItemsMax = Infinity) => {
     const reader = new BinaryReader(input, start, end, messageName);
+    reader.itemsLeft = totalItemsMax;
     const value = encoding.read(reader);
     reader.expectEnd();
     return value;
