@@ -123,8 +123,12 @@ export class TestExecutor implements TestServerContext {
    */
   async perform(action: Action, findInterruption: () => string | undefined): Promise<ActionResult> {
     this.#highestRevision = Math.max(this.#highestRevision, this.#findHighestAcrossNodes('revision'));
-    if (action.kind === 'restartAll' && this.#cluster.nodes.every(({ state }) => state !== 'crashed'))
-      throwBadRequest('no node is crashed: to restart the whole store, send "power cut" first');
+    const crashedIds = this.#cluster.nodes.filter(({ state }) => state === 'crashed').map(({ id }) => id);
+    // Like `restart n1`, `restart all` restarts what is running if there is nothing crashed to start.
+    if (action.kind === 'restartAll' && crashedIds.length === 0) await this.#executor.perform({ kind: 'cutPower' });
+    if (action.kind === 'cutPower' && this.isDown) throwBadRequest('no node is running');
+    if (action.kind === 'crash' && crashedIds.includes(action.node))
+      throwBadRequest(`n${action.node} is crashed already`);
     if (action.kind === 'watchFault' && action.fault === 'disconnect' && this.#watchFaults.openCount === 0)
       throwBadRequest('no watch is open: wait until the program is watching');
     if (action.kind !== 'runFor') return await this.#executor.perform(action);

@@ -46,6 +46,7 @@ function formatPost(path: string, body: string): string {
 test.each([
   [3, 'crash n1\ncrash n2\ncrash n3\nrestart all'],
   [3, 'power cut\nrestart all'],
+  [3, 'heal\nrestart all'],
   [1, 'restart n1'],
 ])('with %i nodes, %j ends the connections of every protocol', async (nodes, script) => {
   const { store, run, post, openGrpc, openSocket } = await startStore(nodes);
@@ -144,7 +145,7 @@ test('indented lines are commands, and a body without a command is invalid', asy
 });
 
 test.each([
-  ['restart all', /no node is crashed/],
+  ['crash n1\ncrash n1', /line 2: n1 is crashed already/],
   ['disconnect watches', /no watch is open/],
   ['run 999999999w', /at most ten years/],
 ])('%j fails if it cannot have its effect', async (script, reason) => {
