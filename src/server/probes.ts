@@ -48,6 +48,7 @@ export class ProbePort {
   /** Closes connections that are too slow or have been idle for too long. The server calls this periodically. */
   check(): void {
     for (const connection of this.#connections) connection.check();
+    this.#host.budget.check(this.#host.nowMs());
   }
 
   async close(): Promise<void> {

@@ -72,7 +72,7 @@ export class FairSocket extends Duplex {
   #input: Buffer = EMPTY_BUFFER;
   #hasInputEnded = false;
   #wantsInput = false;
-  #isInputHeld = false;
+  readonly #inputHolders: Set<object> = new Set();
   #isScheduled = false;
   /** The total time for which the input has been blocked or has waited for the scheduler. */
   #waitedMs = 0;
@@ -105,7 +105,7 @@ export class FairSocket extends Duplex {
 
   /** Whether the server has stopped reading, so that missing input is not the client's fault. */
   get isBlocked(): boolean {
-    return this.#isInputHeld || this.isPaused();
+    return this.#inputHolders.size > 0 || this.isPaused();
   }
 
   /**
@@ -121,10 +121,11 @@ export class FairSocket extends Duplex {
 
   /**
    * Stops or resumes the delivery of input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls
-   * itself.
+   * itself. Input resumes once every `holder` has let go.
    */
-  setInputHeld(isHeld: boolean): void {
-    this.#isInputHeld = isHeld;
+  setInputHeld(isHeld: boolean, holder: object = this): void {
+    if (isHeld) this.#inputHolders.add(holder);
+    else this.#inputHolders.delete(holder);
     this.#schedule();
   }
 
@@ -162,7 +163,7 @@ export class FairSocket extends Duplex {
   get #hasWork(): boolean {
     if (this.destroyed) return false;
     if (this.#tasks.length > 0) return true;
-    return this.#wantsInput && !this.#isInputHeld && (this.#input.length > 0 || this.#hasInputEnded);
+    return this.#wantsInput && this.#inputHolders.size === 0 && (this.#input.length > 0 || this.#hasInputEnded);
   }
 
   #schedule(): void {

@@ -1,5 +1,5 @@
 /** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { Reply, Watch } from '../../src/net/protocol.ts';
@@ -7,6 +7,7 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { ConnectionAdmission, Permit } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
+import { WatchCursor } from '../../src/server/watch-cursor.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { markMatchingTestsAsLong } from '../support/long.ts';
 
@@ -53,7 +54,7 @@ class Client {
     do {
       this.deliverReplies();
       this.unreadBytes = 0;
-      this.admission.poll();
+      this.admission.budget.check(0);
     } while (this.pendingReplies.length > 0 || this.unreadBytes > 0);
   }
 }
@@ -106,31 +107,78 @@ test.each([1, 6])(
   },
 );
 
-test.each([1, 60_000])(
-  'watches on %i-byte keys cannot use up the shared memory budget, and release their memory when canceled',
-  (keyBytes) => {
-    const limits = { ...SERVER_LIMITS, memoryBudgetBytes: 16 * 1_048_576 };
-    const budget = new MemoryBudget(limits);
-    const service = new StoreService();
-    const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
-    const watches: Watch[] = [];
-    for (let i = 0; i < 4; i++) {
-      const { streams } = new ConnectionAdmission(
-        limits,
-        { unsentBytes: () => 0, destroy: () => expect.fail() },
-        budget,
-      );
-      const kinds = new Set<string>();
-      for (let n = 0; n < 3000; n++)
-        watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
-      expect([...kinds]).toEqual(['started', 'error']);
+const SMALL_LIMITS = { ...SERVER_LIMITS, memoryBudgetBytes: 16 * 1_048_576 };
+
+/** Opens watches on a new connection until one is refused, and returns the others. */
+function openAllWatches(budget: MemoryBudget, keyBytes: number): readonly Watch[] {
+  const service = new StoreService();
+  const request = { range: { start: 'k'.repeat(keyBytes), end: 'l' }, prevKv: false, after: undefined };
+  const owner = { unsentBytes: () => 0, destroy: () => expect.fail() };
+  const { streams } = new ConnectionAdmission(SMALL_LIMITS, owner, budget);
+  const watches: Watch[] = [];
+  const kinds: string[] = [];
+  for (;;) {
+    const watch = new WatchCursor(
+      streams,
+      service,
+      request,
+      { forward: true },
+      { onEvent: ({ kind }) => void kinds.push(kind) },
+    );
+    if (kinds.at(-1) !== 'started') return watches;
+    watches.push(watch);
+  }
+}
+
+test.each([
+  [1, [1022, 1022, 1022, 1022, 63]],
+  [60_000, [17, 17, 17, 17, 1]],
+])(
+  'watches on %i-byte keys have an allowance per connection and in all, and free it when canceled',
+  (bytes, counts) => {
+    const budget = new MemoryBudget(SMALL_LIMITS);
+    for (let round = 0; round < 2; round++) {
+      const watches = counts.map(() => openAllWatches(budget, bytes));
+      expect(watches.map(({ length }) => length)).toEqual(counts);
+      expect(budget.usedBytes).toBe(0);
+      // Each watch is canceled twice, which must release its memory only once.
+      for (const watch of [...watches, ...watches].flat()) watch.cancel();
     }
-    expect(budget.usedBytes).toBeLessThan(limits.memoryBudgetBytes / 4);
-    // Each watch is canceled twice, which must release its memory only once.
-    for (const watch of [...watches, ...watches]) watch.cancel();
-    expect(budget.usedBytes).toBe(0);
   },
 );
+
+test("the allowance of watches does not depend on other clients' requests", () => {
+  const budget = new MemoryBudget(SMALL_LIMITS);
+  while (budget.reserve(1024));
+  expect(openAllWatches(budget, 1)).toHaveLength(1022);
+});
+
+test('a client is evicted only if it reads nothing while another is starved', () => {
+  const budget = new MemoryBudget(SERVER_LIMITS);
+  const evicted: string[] = [];
+  const connect = (name: string, unsentBytes: number): { bytesWritten: number; admission: ConnectionAdmission } => {
+    const socket = { bytesWritten: 0, writableLength: 0, setInputHeld: () => undefined };
+    const owner = { socket, unsentBytes: () => unsentBytes, destroy: () => void evicted.push(name) };
+    const admission = new ConnectionAdmission(SERVER_LIMITS, owner, budget);
+    onTestFinished(() => admission.close());
+    return Object.assign(socket, { admission });
+  };
+  const steady = connect('steady', 90 * VALUE_BYTES);
+  const pinging = connect('pinging', 5 * VALUE_BYTES);
+  let nowMs = 0;
+  const runForSeconds = (count: number): void => {
+    for (let i = 0; i < count; i++) {
+      steady.bytesWritten += 20_000;
+      pinging.bytesWritten += 17;
+      budget.check((nowMs += 1000));
+    }
+  };
+  runForSeconds(10);
+  expect(evicted).toEqual([]);
+  connect('starved', 0).admission.requests.send(15 * VALUE_BYTES, () => expect.fail());
+  runForSeconds(10);
+  expect(evicted).toEqual(['pinging']);
+});
 
 test('a change that matches thousands of watches is delivered over several turns of the event loop', async () => {
   const service = new StoreService();

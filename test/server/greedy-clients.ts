@@ -1,5 +1,8 @@
-/** Clients of every protocol that ask for far more than they read, and a well-behaved client to run beside them. */
+/** Clients of every protocol that ask for far more than they read, and well-behaved clients to run beside them. */
+import { type IncomingMessage, request as requestHttp1 } from 'node:http';
+import { connect as connectHttp2 } from 'node:http2';
 import { type Socket, connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Operation, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
@@ -153,6 +156,38 @@ export function startGreedyClient(port: number, bytes: Buffer): Socket {
   const socket = connect(port, '127.0.0.1').on('error', () => undefined);
   socket.write(bytes);
   return bytes.toString('latin1', 0, 3) === 'PRI' ? socket.resume() : socket;
+}
+
+/** Reads a stream to its end at a steady 2 MB/s, and returns the number of bytes. */
+async function readSteadily(stream: AsyncIterable<Buffer>): Promise<number> {
+  let bytes = 0;
+  for await (const { length } of stream) {
+    bytes += length;
+    await sleep(length / 2000);
+  }
+  return bytes;
+}
+
+/** Acts as a client of each protocol that lists 12 MB over a slow link. Fails unless each gets all of it at its first attempt. */
+export async function expectSteadyReadersToFinish(port: number): Promise<void> {
+  const range = { key: b64('big/10'), range_end: b64('big/22') };
+  const session = connectHttp2(`http://127.0.0.1:${port}`).on('error', () => undefined);
+  const path = '/etcdserverpb.KV/Range';
+  const grpc = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' });
+  grpc.end(encodeMessage(path, range));
+  const http1 = new Promise<IncomingMessage>((resolve, reject) => {
+    const options = { host: '127.0.0.1', port, method: 'POST', path: '/v3/kv/range', agent: false };
+    requestHttp1(options, resolve).on('error', reject).end(JSON.stringify(range));
+  });
+  const lines = connect(port, '127.0.0.1').end(buildJsonLines({ Get: { key: 'big/10' } }, 12));
+  try {
+    const sizes = await Promise.all([readSteadily(grpc), http1.then(readSteadily), readSteadily(lines)]);
+    // The gateway sends values in base64.
+    expect(sizes.map((bytes) => Math.floor(bytes / VALUE_BYTES))).toEqual([12, 16, 12]);
+  } finally {
+    session.destroy();
+    lines.destroy();
+  }
 }
 
 /**

@@ -7,7 +7,13 @@ import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-generators.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import {
+  GREEDY_CLIENTS,
+  LARGE_KEY_VALUES,
+  expectSteadyReadersToFinish,
+  expectToBeServed,
+  startGreedyClient,
+} from './greedy-clients.ts';
 import { sendAndReadLines } from './raw-connection.ts';
 
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
@@ -19,7 +25,7 @@ const CLIENTS_MAX = 24;
 const OVERHEAD_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 
-test('greedy clients cost bounded memory, cause no election, and do not starve other clients', async () => {
+test('greedy clients cost bounded memory, cause no election, and starve neither fast nor slow readers', async () => {
   const basePort = await findFreePorts(3);
   await using cluster = await Cluster.start({
     nodes: 3,
@@ -48,11 +54,16 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
     sockets.push(startGreedyClient(port, bytes));
     if (sockets.length > CLIENTS_MAX) sockets.shift()?.destroy();
   }, 300);
-  try {
-    for (const endMs = performance.now() + DURATION_MS; performance.now() < endMs;) {
-      await expectToBeServed(port);
+  const endMs = performance.now() + DURATION_MS;
+  // The greedy clients go on until the slow readers have finished, too.
+  const repeatUntilEnd = async (expectSuccess: (port: number) => Promise<void>): Promise<void> => {
+    while (performance.now() < endMs) {
+      await expectSuccess(port);
       await new Promise((resolve) => void setTimeout(resolve, 100));
     }
+  };
+  try {
+    await Promise.all([expectToBeServed, expectSteadyReadersToFinish].map(repeatUntilEnd));
   } catch (error) {
     throw new Error(`A well-behaved client was not served with seed ${SEED}`, { cause: error });
   } finally {

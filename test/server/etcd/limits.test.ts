@@ -6,7 +6,7 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
@@ -16,6 +16,8 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
 import { LONG } from '../../support/long.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
+import { FairSocket } from '../../../src/server/turns.ts';
+import { waitForServerClock } from '../server-clock.ts';
 import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
@@ -55,7 +57,7 @@ describe('admission control', () => {
 
   test('admits requests in order while the client reads', () => {
     unsentBytes = 0;
-    const controller = createAdmission().requests;
+    const { requests: controller, budget } = createAdmission();
     const admittedOrder: number[] = [];
     const permits = Array.from({ length: 12 }, (_, i) => new Permit(() => void admittedOrder.push(i)));
     for (const permit of permits) controller.acquire(permit);
@@ -63,18 +65,18 @@ describe('admission control', () => {
     // A request that is canceled before it begins is skipped.
     for (const i of [5, 0, 1]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6]);
-    // Responses fill the write buffer, so no further request is admitted until `poll()` finds that the client has read them.
-    expect([2, 2, 2].map((count) => controller.reserve(count * MIB))).toEqual([true, true, false]);
+    // Responses fill the write buffer, so no further request is admitted until a check finds that the client has read them.
+    expect([2, 2, 2].map((count) => controller.admit(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toHaveLength(6);
-    controller.poll();
+    budget.check(0);
     expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
   test('does not grow the stack for a long queue of requests that complete at once', LONG, () => {
     unsentBytes = 3 * MIB;
-    const controller = createAdmission().requests;
-    controller.poll();
+    const { requests: controller, budget } = createAdmission();
+    budget.check(0);
     let count = 0;
     for (let i = 0; i < 20_000; i++) {
       const permit: Permit = new Permit(() => {
@@ -85,7 +87,7 @@ describe('admission control', () => {
     }
     expect(count).toBe(0);
     unsentBytes = 0;
-    controller.poll();
+    budget.check(0);
     expect(count).toBe(20_000);
   });
 
@@ -183,6 +185,43 @@ describe('requests', () => {
     expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
     greedyClient.close();
     await serverWithDefaultLimits.close();
+  });
+});
+
+describe('a burst of renewals', () => {
+  const COUNT = 8000;
+
+  /** Withholds the node's replies until the server has stopped submitting renewals, and then lets all replies pass. */
+  async function answerLate(): Promise<void> {
+    const replies: (() => void)[] = [];
+    service.deliver = (send) => void replies.push(send);
+    const holdSpy = vi.spyOn(FairSocket.prototype, 'setInputHeld');
+    onTestFinished(() => holdSpy.mockRestore());
+    await expect.poll(() => replies.length).toBe(1024);
+    await waitForServerClock(100);
+    expect(replies).toHaveLength(1024);
+    // The other renewals wait in the network, and not in the server's memory.
+    expect(holdSpy.mock.contexts.at(-1)).toMatchObject({
+      isBlocked: true,
+      bytesRead: expect.toSatisfy((bytes: number) => bytes < 40_000),
+    });
+    service.deliver = (send) => void setImmediate(send);
+    for (const send of replies) send();
+  }
+
+  test('is answered in full over gRPC', LONG, async () => {
+    const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
+    for (let ID = 1; ID <= COUNT; ID++) call.send({ ID });
+    call.stream.end();
+    await answerLate();
+    expect([(await call.outcome).code, call.responses.length]).toEqual([0, COUNT]);
+  });
+
+  test('is answered in full through the gateway', LONG, async () => {
+    const init = { method: 'POST', body: '{"ID":1}'.repeat(COUNT) };
+    const response = fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, init);
+    await answerLate();
+    expect((await (await response).text()).match(/"result"/g)).toHaveLength(COUNT);
   });
 });
 

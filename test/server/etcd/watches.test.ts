@@ -40,7 +40,7 @@ class FakeWatchService implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** The number of times that changes were delivered to a watch. */
   deliveryCount = 0;
-  readonly admissionControllers: Set<AdmissionController> = new Set();
+  readonly budgets: Set<MemoryBudget> = new Set();
   readonly #watches: Watches;
 
   constructor() {
@@ -86,7 +86,7 @@ class FakeWatchService implements NodeService {
   runTurn(): void {
     this.#watches.advance(0);
     // These tests run without an event loop, so they poll admission control by hand to make it measure the unsent bytes.
-    for (const admission of this.admissionControllers) admission.poll();
+    for (const budget of this.budgets) budget.check(0);
   }
 
   /** Calls `runTurn()` until no watch receives anything. */
@@ -101,10 +101,11 @@ class FakeWatchService implements NodeService {
 /** A connection, whose streams share one admission controller. */
 class Connection {
   readonly clients: Client[] = [];
+  readonly budget = new MemoryBudget(SERVER_LIMITS);
   readonly admission = new AdmissionController(
     SERVER_LIMITS,
     { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('The connection must not be evicted') },
-    new MemoryBudget(SERVER_LIMITS),
+    this.budget,
     'streams',
   );
 
@@ -133,7 +134,7 @@ class Client implements Output<Response> {
 
   constructor(service: NodeService, connection: Connection = new Connection()) {
     connection.clients.push(this);
-    if (service instanceof FakeWatchService) service.admissionControllers.add(connection.admission);
+    if (service instanceof FakeWatchService) service.budgets.add(connection.budget);
     this.#connection = connection;
     this.stream = new WatchStream(new Context(service, true), this);
   }
@@ -178,7 +179,7 @@ class Client implements Output<Response> {
     const onSent = this.#onSent;
     this.#onSent = undefined;
     onSent?.();
-    this.admission.poll();
+    this.#connection.budget.check(0);
   }
 
   finish(): void {
@@ -221,6 +222,41 @@ function findPrematureProgress(
 }
 
 afterEach(() => void vi.useRealTimers());
+
+test('a watch whose first change in a long time is dropped does not read again from before a compaction', () => {
+  const store = new FakeWatchService();
+  const client = new Client(store);
+  store.put('other');
+  client.createWatch({ key: 'k' });
+  for (let i = 0; i < 3; i++) store.put('other');
+  store.runUntilIdle();
+  store.apply({ kind: 'compact', revision: store.summary.revision });
+  client.unsentBytes = 2_000_000;
+  store.put('k');
+  store.runUntilIdle();
+  expect(client.listEvents(0)).toEqual([]);
+  client.read();
+  store.runUntilIdle();
+  expect(client.listEvents(0)).toEqual(['k@6']);
+});
+
+test('an idle watch of a client that is behind survives compactions', () => {
+  const store = new FakeWatchService();
+  const client = new Client(store);
+  store.put('other');
+  client.createWatch({ key: 'k' });
+  client.unsentBytes = 2_000_000;
+  for (let i = 0; i < 600; i++) {
+    store.put('other');
+    store.runTurn();
+  }
+  store.apply({ kind: 'compact', revision: store.summary.revision });
+  expect(client.responses).toHaveLength(1);
+  client.read();
+  store.put('k');
+  store.runUntilIdle();
+  expect(client.listEvents(0)).toEqual(['k@603']);
+});
 
 test('each watch receives exactly the changes that it asked for, however slowly the client reads', async () => {
   const counts = { events: 0, compacted: 0, waits: 0, progress: 0 };
