@@ -44,6 +44,8 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   pty.resize(60, 20);
   await pressAndExpect('1', /needs\s+80×24/);
   pty.resize(80, 24);
+  // Keys are ignored until the demo has noticed the new size.
+  await pollScreen(pty, 'the dashboard', (screen) => screen.includes('c crash'));
   await pressAndExpect('Right', /^ oxide-kv.*\n.*✓ linearizable[^]*▸n2[^]*c crash.*h heal/);
   await pressAndExpect('q', /ready\$\s*$/);
   expect(pty.flags()).toMatchObject({ isAlternateScreen: false, isCursorShown: true });
