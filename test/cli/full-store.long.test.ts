@@ -35,20 +35,12 @@ async function killServers(): Promise<void> {
   servers = [];
 }
 
-/** Starts three nodes in the threads of one process. */
-async function serve(): Promise<void> {
-  const args = ['serve', '--data', join(directory, 'data'), '--client-port', String(port), '--json', '--events'];
-  const server = new CliProcess(args, { env: SMALL_HEAP });
-  servers.push(server);
-  await server.waitForOutput(/"ready"/);
-}
-
 function formatPeer(node: number): string {
   return `127.0.0.1:${port + 3 + node}`;
 }
 
 /** Starts three processes. The election timeout is long, since no lock can be renewed during an election on a busy machine. */
-async function startNodes(engine: string, lastNodeEnv: Record<string, string> = {}): Promise<void> {
+async function startNodes(engine: string, smallHeapNodes: readonly number[] = []): Promise<void> {
   servers = [0, 1, 2].map((node) => {
     const peers = [0, 1, 2].filter((other) => other !== node).map(formatPeer);
     const addresses = [
@@ -60,10 +52,10 @@ async function startNodes(engine: string, lastNodeEnv: Record<string, string> = 
       peers.join(','),
     ];
     const args = ['--data', join(directory, `n${node}`), '--engine', engine, '--election-ms', '1500'];
-    return new CliProcess(['node', ...args, ...addresses], { env: node === 2 ? lastNodeEnv : {} });
+    return new CliProcess(['node', ...args, ...addresses], { env: smallHeapNodes.includes(node) ? SMALL_HEAP : {} });
   });
   await vi.waitFor(async () => {
-    for (const node of [0, 1, 2]) expect(await call('kv/put', { key: btoa('a') }, node)).toContain('"header"');
+    for (const node of [0, 1, 2]) expect(await call('kv/range', { key: btoa('a') }, node)).toContain('"header"');
   }, WAIT);
 }
 
@@ -136,7 +128,7 @@ async function runUnderClients(work: () => Promise<void>): Promise<void> {
 
 describe('a full heap', () => {
   test('loses no lock, survives a restart, and has room again after a deletion', async () => {
-    await serve();
+    await startNodes('memory', [0, 1, 2]);
     await runUnderClients(async () => {
       expect(await fill(1000, 128)).toBeGreaterThan(8000);
       await expectAlarm();
@@ -145,7 +137,7 @@ describe('a full heap', () => {
     });
     const keyCount = await fill(10_000, 16);
     await killServers();
-    await serve();
+    await startNodes('memory', [0, 1, 2]);
     const range = { key: btoa('data/'), range_end: btoa('data0'), count_only: true };
     // A read may time out while the nodes replay their logs.
     await vi.waitFor(
@@ -156,7 +148,7 @@ describe('a full heap', () => {
   }, 120_000);
 
   test('is prevented on the node that has the smallest one', async () => {
-    await startNodes('memory', SMALL_HEAP);
+    await startNodes('memory', [2]);
     expect(await fill(100_000, 4)).toBeLessThan(200);
     await deleteDataAndWrite();
   }, 120_000);
