@@ -94,6 +94,8 @@ export interface NodeOptions {
   readonly historyRevisions?: number;
   /** A fixed size limit of the history. By default the limit depends on the size of the data and the free space. */
   readonly historyBytesMax?: number;
+  /** The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests set it. */
+  readonly readWorkPerTurn?: number | undefined;
   readonly segmentBytesMax?: number;
   /**
    * The free space that client writes must leave for elections and other needs of the cluster, in addition to the space for a

@@ -18,6 +18,7 @@ import {
   createTxn,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { runToEnd } from '../../src/kv/work-meter.ts';
 import { ALL_KEYS, type KeyRange, createSingleKeyRange, createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { validateRequest } from '../../src/net/limits.ts';
@@ -47,7 +48,7 @@ class Replica {
     engine.scan = (range, revision, onSkip) =>
       scan(range, revision, (version: Version) => {
         this.skippedVersionCount += 1;
-        onSkip?.(version);
+        return onSkip?.(version) === true;
       });
     this.engine = engine;
     this.machine = new StateMachine(engine);
@@ -337,7 +338,9 @@ describe('the budget', () => {
     // The 30 puts have the revisions 2 to 31, so revision 32 is the deletion of all keys.
     for (let position = { after: 31, skip: 0 }; position.after === 31;) {
       getSpy.mockClear();
-      const result = machine.readChanges({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
+      const result = runToEnd(
+        machine.readChanges({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true }),
+      );
       if (result.kind !== 'changes') expect.fail(result.reason);
       expect(getSpy.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual([]);
       keys.push(...result.changes.map(({ key }) => key));

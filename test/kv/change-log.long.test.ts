@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Change, type Operation, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { runToEnd } from '../../src/kv/work-meter.ts';
 import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
@@ -23,7 +24,7 @@ function readAllChanges(machine: StateMachine, afterRevision: number): readonly 
   const responses: number[][] = [];
   let skip = 0;
   for (let after = afterRevision; ;) {
-    const result = machine.readChanges({ range: ALL_KEYS, after, skip, prevKv: false });
+    const result = runToEnd(machine.readChanges({ range: ALL_KEYS, after, skip, prevKv: false }));
     if (result.kind !== 'changes' || result.changes.length === 0) return responses;
     responses.push(result.changes.map(({ modRevision }) => modRevision));
     ({ revision: after, skip = 0 } = result);
@@ -69,7 +70,7 @@ describe('ChangeLog', () => {
         for (const watch of watches) {
           if (random.chance(0.8)) continue;
           const { range, after } = watch;
-          const result = machine.readChanges({ range, after, prevKv: true });
+          const result = runToEnd(machine.readChanges({ range, after, prevKv: true }));
           if (result.kind !== 'changes') {
             expect(result).toMatchObject({ reason: 'compacted' });
             expect(after + 1, `seed ${seed}`).toBeLessThan(model.compactedRevision);

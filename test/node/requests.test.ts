@@ -18,7 +18,8 @@ import {
   type Reply,
   type WriteRequest,
 } from '../../src/net/protocol.ts';
-import { PENDING_MAX, READ_BYTES_PER_TURN, type RequestTracker } from '../../src/node/requests.ts';
+import { READ_WORK_PER_TURN } from '../../src/node/read-queue.ts';
+import { PENDING_MAX, type RequestTracker } from '../../src/node/requests.ts';
 import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
@@ -93,32 +94,27 @@ describe('RequestTracker on a leader', () => {
     expect(fixture.soleReplies).toMatchObject([{ result: { keyValue: { value: encodeUtf8('v3') } } }]);
   });
 
-  test.each<{ readonly description: string; readonly request: ReadRequest }>([
-    { description: 'gets', request: GET },
-    { description: 'queries', request: PAGE },
-  ])('serves large $description in order, up to READ_BYTES_PER_TURN in each turn', ({ request }) => {
+  test.each<{ readonly description: string; readonly request: ReadRequest; readonly counts: number[] }>([
+    { description: 'gets', request: GET, counts: [4, 8, 9, 9] },
+    { description: 'queries', request: PAGE, counts: [1, 2, 3, 4] },
+  ])('serves large $description in order, and only a share of them in each turn', ({ request, counts }) => {
     const fixture = new RequestFixture();
     const machine = new StateMachine(new MemoryEngine());
-    const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
+    const value = 'v'.repeat((READ_WORK_PER_TURN / 2) * 256);
     machine.apply(1, encodeCommand(createLogCommand(createPut('k', value))));
-    const ids = Array.from({ length: 5 }, () => fixture.submit(request));
+    const ids = Array.from({ length: 9 }, () => fixture.submit(request));
     fixture.dispatch(0, SELF, true);
     for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 1 }, 0);
     // A turn calls `serveReads()` after every committed batch, and the limit applies to all those calls together.
     const turns = Array.from({ length: 4 }, () => {
       for (let batch = 0; batch < 3; batch++) fixture.serveReads(machine, () => 0);
-      fixture.tracker.expire(0);
-      return {
-        replyCounts: fixture.replies.map((replies) => replies.length),
-        wantsTurn: fixture.tracker.needsAnotherTurn,
-      };
+      fixture.tracker.reads.endTurn(0);
+      const count = fixture.replies.filter((replies) => replies.length > 0).length;
+      expect(fixture.replies.slice(0, count).flat()).toHaveLength(count);
+      expect(fixture.tracker.needsAnotherTurn).toBe(count < ids.length);
+      return count;
     });
-    expect(turns).toEqual([
-      { replyCounts: [1, 1, 0, 0, 0], wantsTurn: true },
-      { replyCounts: [1, 1, 1, 1, 0], wantsTurn: true },
-      { replyCounts: [1, 1, 1, 1, 1], wantsTurn: false },
-      { replyCounts: [1, 1, 1, 1, 1], wantsTurn: false },
-    ]);
+    expect(turns).toEqual(counts);
   });
 
   test.each<{ readonly result: Parameters<RequestTracker['onApplied']>[1]; readonly code: string }>([

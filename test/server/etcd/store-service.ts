@@ -15,7 +15,7 @@ import type {
   WatchRequest,
 } from '../../../src/net/protocol.ts';
 import { NO_MEMORY } from '../../../src/net/protocol.ts';
-import { serveRead, createResultReply } from '../../../src/node/replies.ts';
+import { createResultReply } from '../../../src/node/replies.ts';
 import { Watches } from '../../../src/node/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { STATUS } from '../fake-service.ts';
@@ -74,7 +74,12 @@ export class StoreService implements NodeService {
         this.#scheduleWatchDelivery();
         return createResultReply(this.machine.apply(this.machine.appliedIndex + 1, request.command));
       case 'query':
-        return serveRead(this.machine, request, 'index');
+        return {
+          kind: 'read',
+          index: this.machine.appliedIndex,
+          result: this.machine.query(request.query),
+          confirmedBy: 'index',
+        };
       case 'status':
         return { kind: 'status', status: STATUS };
       case 'transferLeader':

@@ -48,6 +48,8 @@ class FakeWatchService implements NodeService {
       machine: this.machine,
       wake: () => undefined,
       historyRevisions: 1000,
+      // These tests take a turn without events to mean that all events are delivered, so reads must not pause.
+      readWorkPerTurn: Infinity,
       findIsolationError: () => undefined,
     });
   }

@@ -1,0 +1,54 @@
+/**
+ * Counts the work of all reads and writes of a store, in versions visited. Work is not measured in time, so that a simulation is
+ * deterministic. It differs between replicas, so it must never affect a result; budget.ts counts what does.
+ */
+import type { Version } from '../storage/version-engine.ts';
+
+/** `onProgress` is called after this much work, which takes a few milliseconds. */
+const WORK_PER_PROGRESS_CALL = 1024;
+/** Each multiple of this size in a version counts as one more version. */
+const BYTES_PER_WORK = 256;
+
+/** A read that yields whenever {@link WorkMeter.shouldPause} is true. node/read-queue.ts decides when it continues. */
+export type Steps<T> = Generator<undefined, T>;
+
+/** Thrown by a paused read whose revision was compacted, or whose iterator a snapshot has ended. The read must begin again. */
+export class StaleReadError extends Error {}
+
+export class WorkMeter {
+  work: number = 0;
+  /** Reads pause once {@link work} has reached this value. It is Infinity while an entry is applied. */
+  pauseAtWork: number = Infinity;
+  /** Called every few milliseconds during long work. It must not change the state machine. */
+  onProgress: (() => void) | undefined;
+  #progressAtWork = WORK_PER_PROGRESS_CALL;
+
+  get shouldPause(): boolean {
+    return this.work >= this.pauseAtWork;
+  }
+
+  /** Counts a version that was read or written, and returns {@link shouldPause}. */
+  readonly visit = ({ key, value }: Version): boolean =>
+    this.add(1 + Math.floor((key.length + value.length) / BYTES_PER_WORK));
+
+  /** Counts other work, and returns {@link shouldPause}. */
+  add(work: number): boolean {
+    this.work += work;
+    if (this.work >= this.#progressAtWork) {
+      this.resetProgress();
+      this.onProgress?.();
+    }
+    return this.shouldPause;
+  }
+
+  resetProgress(): void {
+    this.#progressAtWork = this.work + WORK_PER_PROGRESS_CALL;
+  }
+}
+
+export function runToEnd<T>(steps: Steps<T>): T {
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done === true) return value;
+  }
+}
