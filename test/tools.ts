@@ -7,6 +7,7 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['attack', () => import('./attack/attack.ts')],
   ['bench', () => import('./bench/bench.ts')],
   ['load', () => import('./bench/load.ts')],
+  ['soak', () => import('./bench/soak.ts')],
   ['failover', () => import('./live/failover.ts')],
   ['spurious-elections', () => import('./live/spurious-elections.ts')],
   ['members', () => import('./live/members.ts')],

@@ -1,181 +1,283 @@
-/**
- * `npm run bench` measures durable writes through the JS client on three nodes with fsync enabled. If etcd is on the PATH, it is
- * measured in the same run. The results are only printed, and never cause a failure.
- */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { arch, cpus, platform, release, tmpdir, totalmem } from 'node:os';
-import { join } from 'node:path';
+/** `npm run bench` puts the same gRPC load on three processes of etcd and of each engine, and prints the figures as Markdown. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { Cluster, connect } from '../../src/index.ts';
-import { EtcdCluster, readEtcdVersion } from './etcd.ts';
-import { KEY_BYTES, type MeasuredSystem, type Measurement, VALUE_BYTES, measure } from './measure.ts';
+import { fileURLToPath } from 'node:url';
+import { at } from '../../src/lib/assert.ts';
+import { describeMachine, printProgress, readArguments } from '../live/report.ts';
+import * as large from './large-store.ts';
+import { COMPARE_AND_SWAP, GET, PUT, measureFailover, measureLoad } from './requests.ts';
+import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cluster.ts';
+import { type Column, type Row, Table, formatNumber } from './table.ts';
 
-const HELP = `Usage: npm run bench -- [options]
+const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints the medians as Markdown tables. All stores have
+their default settings, and values have 100 bytes. It needs Linux, etcd and h2load, and takes several minutes.
 
-Measures durable writes through the JS client on three nodes.
-
-  --seconds N     length of each measurement (default 5)
-  --rounds N      measurements of each setting; the median is printed (default 3)
-  --warm N        seconds of load on each system before the first measurement (default 20): a new thread is three
-                  times as slow until the JIT compiler has optimized its code
-  --in-flight L   numbers of concurrent writes to measure, comma-separated (default 1,64,256,1024)
-  --data DIR      where the logs go (default: the system's temporary directory)
-  --soak SECONDS  instead, run full load for this long, and print the memory use every ten seconds
-  --json          one JSON object instead of text
+First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow.
+Then each store in turn is filled with keys, read, and restarted after SIGKILL.
+A measurement that fails says so in its cell, and makes the exit code 1.
 
 Examples:
   npm run bench
-  npm run bench -- --seconds 2 --rounds 1 --in-flight 256
-  npm run bench -- --soak 120
-`;
+  npm run bench -- --keys 20000 --rounds 1
+  npm run bench -- --stores memory,lsm --baseline ../older-clone --rounds 7 --fills 0`;
 
-const { values } = parseArgs({
-  options: {
-    seconds: { type: 'string', default: '5' },
-    rounds: { type: 'string', default: '3' },
-    warm: { type: 'string', default: '20' },
-    'in-flight': { type: 'string', default: '1,64,256,1024' },
-    data: { type: 'string' },
-    soak: { type: 'string' },
-    json: { type: 'boolean', default: false },
-    help: { type: 'boolean', short: 'h', default: false },
-  },
+const args = readArguments('bench', DESCRIPTION, {
+  stores: { help: 'etcd, or engines of Oxide-KV', value: 'etcd,memory,lsm' },
+  baseline: { help: 'another built clone, whose engines are measured too and compared with these', value: '' },
+  rounds: { help: 'rounds of failovers and small requests; 0 skips them', value: '3' },
+  seconds: { help: 'duration of each load of small requests', value: '1.5' },
+  warm: { help: 'seconds of puts, of gets and of swaps before the first round, for the JIT compiler', value: '5' },
+  keys: { help: 'keys in a filled store', value: '1000000' },
+  fills: { help: 'rounds of filling, reading and restarting; 0 skips them', value: '1' },
+  port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
+  data: { help: 'where the files go', value: tmpdir() },
 });
+const settings = {
+  rounds: args.number('rounds'),
+  seconds: args.decimal('seconds'),
+  warmSeconds: args.decimal('warm'),
+  keys: args.number('keys'),
+  fills: args.number('fills'),
+};
 
-interface ResultRow {
-  readonly system: string;
-  readonly inFlight: number;
-  readonly measured: Measurement;
+interface Contestant extends Column {
+  readonly store: Store;
+  /** Whether it gets the reads that may keep etcd or an older version busy for many minutes. */
+  readonly hasHeavyReads: boolean;
 }
 
-function print(text: string): void {
-  if (!values.json) process.stdout.write(`${text}\n`);
+/** A contestant with its running processes. */
+interface Entry extends Contestant {
+  readonly cluster: StoreCluster;
 }
 
-function describeMachine(): object {
-  const [cpu] = cpus();
-  return {
-    cpu: cpu?.model ?? 'unknown',
-    cores: cpus().length,
-    memoryGiB: Math.round(totalmem() / 2 ** 30),
-    os: `${platform()} ${release()} ${arch()}`,
-    node: process.version,
-  };
+/** The root of this clone, as seen from the compiled file in dist/test/bench. */
+const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
+const LOADS = [
+  { load: PUT, inFlight: 1 },
+  { load: PUT, inFlight: 64 },
+  { load: PUT, inFlight: 256 },
+  { load: GET, inFlight: 64 },
+  { load: COMPARE_AND_SWAP, inFlight: 64 },
+] as const;
+/** The time limit of a measurement. Filling a store may take three times as long. */
+const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6) + Math.max(settings.seconds, settings.warmSeconds);
+const PROGRESS_INTERVAL_MS = 5000;
+
+function exitWithError(code: number, message: string): never {
+  printProgress(message);
+  process.exit(code);
 }
 
-function findMedian(runs: readonly Measurement[]): Measurement {
-  const sorted = runs.toSorted((a, b) => a.writesPerSecond - b.writesPerSecond);
-  const median = sorted[Math.floor(sorted.length / 2)];
-  if (median === undefined) throw new Error('Nothing was measured');
-  return median;
+function listContestants(storeName: string): readonly Contestant[] {
+  if (storeName === 'etcd') return [{ name: 'etcd', store: { kind: 'etcd' }, hasHeavyReads: false }];
+  if (storeName !== 'memory' && storeName !== 'lsm') exitWithError(64, '--stores needs a list of etcd, memory and lsm');
+  const store = { kind: 'oxide-kv', engine: storeName, checkout: CHECKOUT } as const;
+  const contestant = { name: `Oxide-KV ${storeName}`, store, hasHeavyReads: true };
+  if (args.text('baseline') === '') return [contestant];
+  const checkout = resolve(args.text('baseline'));
+  if (!existsSync(findExecutable(checkout)))
+    exitWithError(
+      64,
+      `--baseline needs a clone in which "npm run build" has run: ${findExecutable(checkout)} is missing`,
+    );
+  const baseline = { name: `baseline ${storeName}`, store: { ...store, checkout }, hasHeavyReads: false };
+  return [baseline, { ...contestant, baseline: baseline.name }];
 }
 
-async function compareSystems(directory: string): Promise<void> {
-  const seconds = Number(values.seconds);
-  const rounds = Number(values.rounds);
-  const warmUpSeconds = Number(values.warm);
-  const settings = {
-    nodes: 3,
-    sync: 'fdatasync',
-    keyBytes: KEY_BYTES,
-    valueBytes: VALUE_BYTES,
-    seconds,
-    rounds,
-    warmUpSeconds,
-  };
-  print(`machine   ${JSON.stringify(describeMachine())}`);
-  print(`settings  ${JSON.stringify(settings)}`);
-  const version = readEtcdVersion();
-  print(
-    version === undefined
-      ? 'etcd      not on the PATH: not measured'
-      : `etcd      ${version}, through the same client, over gRPC to its leader`,
+/** Returns the version of a program. If it is not installed, this explains what to do and exits. */
+function requireProgram(program: string, debianPackage: string, alternative: string): string {
+  const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
+  if (status === 0) return /\d+\.\d+\.\d+/.exec(stdout)?.[0] ?? 'unknown';
+  return exitWithError(
+    69,
+    `${program} is not on the PATH. Install it (on Debian: apt install ${debianPackage}), or run with ${alternative}.`,
   );
-  const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'oxide') });
-  await cluster.leader();
-  const client = cluster.client();
-  const etcd = version === undefined ? undefined : await EtcdCluster.start(directory);
-  const systems = new Map<string, MeasuredSystem>([['oxide-kv', { write: (key, value) => client.set(key, value) }]]);
-  const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
-  if (etcd !== undefined && etcdClient !== undefined) {
-    systems.set('etcd', {
-      write: (key, value) => etcdClient.set(key, value),
-      readExternalCpuMicros: () => etcd.readCpuMicros(),
-    });
-  }
-  for (const system of systems.values()) await measure(system, { inFlight: 256, seconds: warmUpSeconds });
-  const rows: ResultRow[] = [];
-  for (const inFlight of values['in-flight'].split(',').map(Number)) {
-    const runs = new Map<string, Measurement[]>([...systems.keys()].map((system) => [system, []]));
-    for (let round = 0; round < rounds; round++) {
-      for (const [name, system] of systems) runs.get(name)?.push(await measure(system, { inFlight, seconds }));
-    }
-    for (const [system, measured] of runs) rows.push({ system, inFlight, measured: findMedian(measured) });
-    printRows(rows.filter((row) => row.inFlight === inFlight));
-  }
-  await client.close();
-  await cluster.stop();
-  await etcdClient?.close();
-  await etcd?.close();
-  if (values.json)
-    process.stdout.write(`${JSON.stringify({ machine: describeMachine(), settings, etcd: version ?? null, rows })}\n`);
 }
 
-function printRows(rows: readonly ResultRow[]): void {
-  const oxideResult = rows.find((row) => row.system === 'oxide-kv')?.measured;
-  for (const { system, inFlight, measured } of rows) {
-    const { cpuMicrosPerWrite } = measured;
-    const cells = [
-      `${inFlight} in flight`.padEnd(16),
-      system.padEnd(10),
-      `${Math.round(measured.writesPerSecond)}/s`.padStart(10),
-      `p50 ${measured.p50Ms.toFixed(2)} ms`.padStart(14),
-      `p99 ${measured.p99Ms.toFixed(2)} ms`.padStart(16),
-      (cpuMicrosPerWrite === undefined ? '' : `CPU ${cpuMicrosPerWrite.toFixed(1)} µs per write`).padStart(24),
-    ];
-    const ratio =
-      oxideResult === undefined || system === 'oxide-kv'
-        ? ''
-        : `   oxide-kv: ${(oxideResult.writesPerSecond / measured.writesPerSecond).toFixed(2)} × its writes/s, ${(oxideResult.p50Ms / measured.p50Ms).toFixed(2)} × its p50`;
-    print(cells.join(' ') + ratio);
-  }
+const contestants = [...new Set(args.text('stores').split(','))].flatMap(listContestants);
+if (settings.keys === 0 || settings.seconds === 0) exitWithError(64, '--keys and --seconds must be more than 0');
+if (!existsSync(args.text('data'))) exitWithError(64, '--data needs a directory that exists');
+if (process.platform !== 'linux')
+  exitWithError(69, 'The benchmark needs Linux, because it reads CPU times from /proc.');
+const hasEtcd = contestants.some(({ store }) => store.kind === 'etcd');
+const versions = {
+  etcd: hasEtcd ? requireProgram('etcd', 'etcd-server', '--stores memory,lsm') : undefined,
+  h2load: settings.rounds > 0 ? requireProgram('h2load', 'nghttp2-client', '--rounds 0') : undefined,
+};
+const firstPort = args.number('port');
+const machine = describeMachine();
+const table = new Table(contestants);
+const directory = mkdtempSync(join(args.text('data'), 'oxide-kv-bench-'));
+const clusters: StoreCluster[] = [];
+
+function report({ name }: Contestant, text: string): void {
+  printProgress(`${process.uptime().toFixed(0).padStart(4)} s  ${name}: ${text}`);
 }
 
-async function runSoakTest(directory: string, seconds: number): Promise<void> {
-  print(`machine   ${JSON.stringify(describeMachine())}`);
-  print(`soak      256 writes in flight for ${seconds} s, 10000 keys; resident memory of the whole process`);
-  const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'soak') });
-  const leader = await cluster.leader();
-  const term = cluster.view().term;
-  const client = cluster.client();
-  const samples: number[] = [];
-  const load = measure({ write: (key, value) => client.set(key, value) }, { inFlight: 256, seconds });
-  for (let elapsedSeconds = 10; elapsedSeconds <= seconds; elapsedSeconds += 10) {
-    await sleep(10_000);
-    const mebibytes = process.memoryUsage().rss / 2 ** 20;
-    samples.push(mebibytes);
-    print(`${String(elapsedSeconds).padStart(5)} s  ${mebibytes.toFixed(0)} MiB`);
-  }
-  const measured = await load;
-  const secondHalf = samples.slice(Math.floor(samples.length / 2));
-  const growthMiB = ((secondHalf.at(-1) ?? 0) - (secondHalf[0] ?? 0)).toFixed(0);
-  print(
-    `${measured.count} writes, ${Math.round(measured.writesPerSecond)}/s; memory grew ${growthMiB} MiB over the second half`,
-  );
-  print(`leader n${leader.id} in term ${term} at the start, term ${cluster.view().term} at the end`);
-  await cluster.stop();
-  if (values.json)
-    process.stdout.write(`${JSON.stringify({ machine: describeMachine(), seconds, samples, measured })}\n`);
+function start(contestant: Contestant): Entry {
+  const port = firstPort + PORT_COUNT * contestants.indexOf(contestant);
+  const cluster = new StoreCluster(contestant.store, mkdtempSync(join(directory, 'store-')), port);
+  clusters.push(cluster);
+  cluster.start();
+  return { ...contestant, cluster };
 }
 
-if (values.help) process.stdout.write(HELP);
-else {
-  const directory = mkdtempSync(join(values.data ?? tmpdir(), 'oxide-kv-bench-'));
+/** Runs one measurement, and records a figure or the failure for each of its rows. Returns whether it succeeded. */
+async function measure(
+  entry: Entry,
+  rows: readonly Row[],
+  run: () => Promise<number | readonly number[]>,
+  limitSeconds = LIMIT_SECONDS,
+): Promise<boolean> {
+  const timer = new AbortController();
+  const timeout = sleep(limitSeconds * 1000, undefined, timer).then(() => {
+    throw new Error(`took more than ${limitSeconds} s`);
+  });
   try {
-    if (values.soak === undefined) await compareSystems(directory);
-    else await runSoakTest(directory, Number(values.soak));
+    const figures = [await Promise.race([run(), timeout])].flat();
+    for (const [i, row] of rows.entries()) {
+      table.add(row, entry.name, at(figures, i));
+      report(entry, `${row.label}: ${formatNumber(at(figures, i))}`);
+    }
+    return true;
+  } catch (thrown) {
+    const error = thrown instanceof Error ? thrown : new Error(String(thrown));
+    for (const row of rows) table.add(row, entry.name, error);
+    report(entry, `${rows[0]?.label ?? 'preparation'} failed: ${error.message}`);
+    process.exitCode = 1;
+    return false;
   } finally {
-    rmSync(directory, { recursive: true, force: true });
+    timer.abort();
+    entry.cluster.disconnect();
   }
 }
+
+/** Reverses the order in every other round, so that a drift of the machine's speed favours nobody. */
+function alternate<T>(items: readonly T[], round: number): readonly T[] {
+  return round % 2 === 0 ? items : items.toReversed();
+}
+
+async function measureRequests(entry: Entry, { load, inFlight }: (typeof LOADS)[number]): Promise<void> {
+  const subject = `${load === GET ? 'linearizable get' : load.name}s, ${inFlight} in flight`;
+  const rows = [
+    { label: `${subject}, per second` },
+    { label: `${subject}, p50 in ms`, isDetail: true },
+    { label: `${subject}, p99 in ms`, isDetail: true },
+    { label: `${subject}, CPU of all nodes in µs each`, isDetail: true },
+  ];
+  await measure(entry, rows, async () => {
+    const result = await measureLoad(entry.cluster, load, { inFlight, seconds: settings.seconds, directory });
+    return [result.perSecond, result.p50Ms, result.p99Ms, result.cpuMicros];
+  });
+}
+
+/** All clusters keep running, so that they can take short turns without being warmed up again. */
+async function compareEmptyStores(): Promise<void> {
+  const entries: Entry[] = [];
+  for (const contestant of contestants) {
+    const entry = start(contestant);
+    entries.push(entry);
+    report(entry, 'starting and warming up');
+    for (const load of settings.warmSeconds > 0 ? [PUT, GET, COMPARE_AND_SWAP] : []) {
+      const options = { inFlight: 64, seconds: settings.warmSeconds, directory };
+      await measure(entry, [], async () => (await measureLoad(entry.cluster, load, options)).perSecond);
+    }
+  }
+  for (let round = 0; round < settings.rounds; round++)
+    for (const load of LOADS) for (const entry of alternate(entries, round)) await measureRequests(entry, load);
+  for (const { cluster } of entries) await cluster.kill();
+}
+
+/** These clusters are new, so that a killed leader has no long log to replay before the next round. */
+async function compareFailovers(): Promise<void> {
+  for (const contestant of contestants) {
+    const entry = start(contestant);
+    for (let round = 0; round < settings.rounds; round++)
+      await measure(entry, [{ label: 'failover, ms' }], () => measureFailover(entry.cluster));
+    await entry.cluster.kill();
+  }
+}
+
+async function fillStore(entry: Entry, size: string): Promise<boolean> {
+  let reportedMs = performance.now();
+  const onProgress = (stored: number): void => {
+    if (performance.now() < reportedMs + PROGRESS_INTERVAL_MS) return;
+    reportedMs = performance.now();
+    report(entry, `${formatNumber(stored)} of ${size}`);
+  };
+  report(entry, `filling with ${size}`);
+  const rows = [{ label: `filling with ${size}, keys per second` }];
+  return measure(entry, rows, () => large.fill(entry.cluster, settings.keys, onProgress), 3 * LIMIT_SECONDS);
+}
+
+async function measureFilledStore(entry: Entry): Promise<void> {
+  const { cluster } = entry;
+  const { keys } = settings;
+  const size = `${formatNumber(keys)} keys`;
+  const measureMemory = (row: Row): Promise<boolean> =>
+    measure(entry, [row], async () => {
+      await cluster.findLeader();
+      return cluster.readResidentMiB();
+    });
+  const measureSilence = async (
+    during: string,
+    work: Parameters<typeof large.measureSilenceCpuMs>[1],
+  ): Promise<void> => {
+    const rows = [{ label: `longest silence, CPU ms: ${during}`, isDetail: true }];
+    if (entry.hasHeavyReads) await measure(entry, rows, () => large.measureSilenceCpuMs(cluster, work));
+  };
+  if (!(await fillStore(entry, size))) return;
+  await measureMemory({ label: `memory per node with ${size}, MiB` });
+  await measureSilence('the first page', large.readFirstPage);
+  const pageRow = { label: `warm page of ${large.PAGE_KEYS} out of ${size}, ms` };
+  await measure(entry, [pageRow], () => large.measureWarmPage(cluster, keys));
+  await measureMemory({ label: 'memory per node after the pages, MiB', isDetail: true });
+  await measureSilence('short lists, counts, a filter, a hash', large.scanKeys);
+  await measureSilence('a sixteenth of the keys in one response', large.readLargeResponse);
+  await measureSilence('resumed watches', large.resumeWatches);
+  await measureSilence('a sixteenth of the keys, sorted', large.readSorted);
+  const listRow = { label: 'list of all keys under writes, CPU of the leader in s', isDetail: true };
+  if (entry.hasHeavyReads)
+    await measure(entry, [listRow], async () => (await large.measureListCpuMs(cluster, keys)) / 1000);
+  await measure(
+    entry,
+    [{ label: `restart with ${size}, s` }],
+    async () => (await large.measureRestart(cluster)) / 1000,
+  );
+}
+
+function printResults(): void {
+  const setup = { machine, versions, settings };
+  const text = args.json
+    ? JSON.stringify({ ...setup, results: table })
+    : [table.format(), '', ...Object.entries(setup).map(([name, value]) => `${name}: ${JSON.stringify(value)}`)].join(
+        '\n',
+      );
+  process.stdout.write(`${text}\n`);
+}
+
+process.on('exit', () => {
+  for (const cluster of clusters) void cluster.kill();
+  rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+});
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  process.on(signal, () => {
+    printResults();
+    exitWithError(130, 'Interrupted, so the results are incomplete.');
+  });
+
+if (settings.rounds > 0) {
+  await compareEmptyStores();
+  await compareFailovers();
+}
+for (let round = 0; round < settings.fills; round++)
+  for (const contestant of alternate(contestants, round)) {
+    const entry = start(contestant);
+    await measureFilledStore(entry);
+    await entry.cluster.kill();
+  }
+printResults();

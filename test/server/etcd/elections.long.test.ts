@@ -6,12 +6,13 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { EtcdCluster } from '../../bench/etcd.ts';
+import { PORT_COUNT, StoreCluster } from '../../bench/store-cluster.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -93,8 +94,14 @@ test('only one client at a time holds a lock, even if the clients use different 
 
 test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-etcd-'));
-  const etcd = await EtcdCluster.start(folder);
-  const client = new GrpcClient(etcd.port);
+  const etcd = new StoreCluster({ kind: 'etcd' }, folder, await findFreePorts(PORT_COUNT));
+  onTestFinished(async () => {
+    etcd.disconnect();
+    await etcd.kill();
+    rmSync(folder, { recursive: true, force: true });
+  });
+  etcd.start();
+  const client = new GrpcClient(etcd.getClientPort(await etcd.findLeader()));
   try {
     for (const name of ['locks', 'elections']) {
       const source = readFileSync(new URL(`scripts/calls/${name}`, import.meta.url), 'utf8');
@@ -105,7 +112,5 @@ test('a real etcd gives the responses that the scripts expect', requirePrograms(
     }
   } finally {
     client.close();
-    await etcd.close();
-    rmSync(folder, { recursive: true, force: true });
   }
 });

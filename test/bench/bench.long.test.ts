@@ -1,0 +1,112 @@
+/** Runs the benchmark with few keys. The tests check that it measures and cleans up, and never how fast a store is. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { build } from 'rolldown';
+import { beforeAll, expect, onTestFinished, test } from 'vitest';
+import { PutRequest } from '../../src/net/etcd-messages.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { requireLinux } from '../support/requirements.ts';
+import { createRequest } from './grpc.ts';
+import { GET, PUT, measureLoad } from './requests.ts';
+import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const BUNDLE = join(ROOT, 'dist/test/bench/bundle.js');
+
+function createDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-bench-test-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+function listProcesses(): string {
+  return execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' });
+}
+
+/** Starts the benchmark, with ports for two stores. */
+async function startBench(options: string, env = process.env) {
+  const data = createDirectory();
+  const port = await findFreePorts(2 * PORT_COUNT);
+  const args = [BUNDLE, `--data=${data}`, `--port=${port}`, ...options.split(' ')];
+  const child = spawn(process.execPath, args, { cwd: ROOT, env });
+  onTestFinished(() => void child.kill());
+  const output = { stdout: '', stderr: '' };
+  child.stdout.on('data', (chunk: Buffer) => (output.stdout += chunk.toString()));
+  child.stderr.on('data', (chunk: Buffer) => (output.stderr += chunk.toString()));
+  return { child, data, output, exitCode: once(child, 'close').then(() => child.exitCode) };
+}
+
+// `npm run bench` would compile the sources again, and so replace files that other tests are loading.
+beforeAll(async () => {
+  await build({ input: join(ROOT, 'test/bench/bench.ts'), platform: 'node', output: { file: BUNDLE } });
+});
+
+test(
+  'the benchmark has a figure in every row, for etcd and for an engine',
+  requireLinux('etcd', 'h2load'),
+  async () => {
+    const { data, output, exitCode } = await startBench(
+      '--stores etcd,lsm --keys 1200 --rounds 1 --seconds 1 --warm 0',
+    );
+    expect(await exitCode, output.stderr).toBe(0);
+    const [comparison = '', details = ''] = output.stdout.split('\n\n');
+    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(10);
+    expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(22);
+    expect(readdirSync(data)).toEqual([]);
+  },
+);
+
+test('a store that fails says so in its cell, and the next one is still measured', requireLinux(), async () => {
+  const baseline = createDirectory();
+  mkdirSync(dirname(findExecutable(baseline)), { recursive: true });
+  writeFileSync(findExecutable(baseline), 'process.stderr.write("broken"); process.exitCode = 3;');
+  const { output, exitCode } = await startBench(`--stores memory --baseline ${baseline} --keys 100 --rounds 0 --json`);
+  expect(await exitCode).toBe(1);
+  expect(JSON.parse(output.stdout)).toMatchObject({
+    results: {
+      'filling with 100 keys, keys per second': {
+        'baseline memory': { median: null, errors: [expect.stringContaining('ended with code 3: broken')] },
+        'Oxide-KV memory': { median: expect.any(Number), errors: [] },
+      },
+    },
+  });
+});
+
+test('Ctrl-C leaves neither processes nor files', requireLinux('ps'), async () => {
+  const { child, data, output, exitCode } = await startBench('--stores lsm --rounds 0');
+  await expect.poll(() => output.stderr).toContain('filling');
+  expect(listProcesses()).toContain(data);
+  child.kill('SIGINT');
+  expect(await exitCode).toBe(130);
+  await expect.poll(listProcesses).not.toContain(data);
+  expect(readdirSync(data)).toEqual([]);
+});
+
+test.for([
+  ['etcd', '--stores memory,lsm', 'etcd'],
+  ['h2load', '--rounds 0', 'lsm'],
+])('without %s, the benchmark suggests %s', requireLinux(), async ([program, alternative, stores]) => {
+  const { output, exitCode } = await startBench(`--stores ${stores}`, { PATH: createDirectory() });
+  expect(await exitCode).toBe(69);
+  expect(output.stderr).toMatch(new RegExp(`^${program} is not on the PATH.* ${alternative}`));
+});
+
+test('rejected requests do not count as throughput', requireLinux('h2load'), async () => {
+  const directory = createDirectory();
+  const store = { kind: 'oxide-kv', engine: 'memory', checkout: ROOT } as const;
+  const cluster = new StoreCluster(store, directory, await findFreePorts(PORT_COUNT));
+  onTestFinished(async () => {
+    cluster.disconnect();
+    await cluster.kill();
+  });
+  cluster.start();
+  const request = createRequest('KV/Put', PutRequest, { key: 'put', lease: 404n });
+  for (const load of [PUT, GET])
+    await expect(measureLoad(cluster, { ...load, request }, { inFlight: 4, seconds: 1, directory })).rejects.toThrow(
+      /^only 0 of \d+ requests succeeded/,
+    );
+});
