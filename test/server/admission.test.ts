@@ -156,20 +156,28 @@ test("the allowance of watches does not depend on other clients' requests", () =
 test('a client is evicted only if it reads nothing while another is starved', () => {
   const budget = new MemoryBudget(SERVER_LIMITS);
   const evicted: string[] = [];
-  const connect = (name: string, unsentBytes: number): { bytesWritten: number; admission: ConnectionAdmission } => {
-    const socket = { bytesWritten: 0, writableLength: 0, setInputHeld: () => undefined };
+  const connect = (
+    name: string,
+    unsentBytes: number,
+    writableLength = 0,
+  ): { bytesWritten: number; admission: ConnectionAdmission } => {
+    const socket = { bytesWritten: 0, writableLength, setInputHeld: () => undefined };
     const owner = { socket, unsentBytes: () => unsentBytes, destroy: () => void evicted.push(name) };
     const admission = new ConnectionAdmission(SERVER_LIMITS, owner, budget);
     onTestFinished(() => admission.close());
     return Object.assign(socket, { admission });
   };
-  const steady = connect('steady', 90 * VALUE_BYTES);
+  const steady = connect('steady', 45 * VALUE_BYTES);
+  // This client reads steadily too, but the kernel reports that only in large steps.
+  const buffered = connect('buffered', 45 * VALUE_BYTES, 262_144);
+  connect('stopped', VALUE_BYTES, 262_144);
   const pinging = connect('pinging', 5 * VALUE_BYTES);
   let nowMs = 0;
   const runForSeconds = (count: number): void => {
     for (let i = 0; i < count; i++) {
       steady.bytesWritten += 20_000;
       pinging.bytesWritten += 17;
+      if (i % 5 === 0) buffered.bytesWritten += 1_400_000;
       budget.check((nowMs += 1000));
     }
   };
@@ -177,7 +185,7 @@ test('a client is evicted only if it reads nothing while another is starved', ()
   expect(evicted).toEqual([]);
   connect('starved', 0).admission.requests.send(15 * VALUE_BYTES, () => expect.fail());
   runForSeconds(10);
-  expect(evicted).toEqual(['pinging']);
+  expect(evicted).toEqual(['stopped', 'pinging']);
 });
 
 test('a change that matches thousands of watches is delivered over several turns of the event loop', async () => {
