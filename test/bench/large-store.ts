@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TXN_OPERATIONS_MAX } from '../../src/kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../src/lib/codec/schema.ts';
+import { ETCD_ERROR_BY_REASON } from '../../src/net/etcd-errors.ts';
 import {
   HashKVRequest,
   RangeRequest,
@@ -142,7 +143,10 @@ export async function scanKeys(connection: Connection): Promise<void> {
   await connection.call(createRange({ min_mod_revision: revision }));
   const success = [{ request_range: { ...SOME_KEYS, count_only: true } }];
   await connection.call(createRequest('KV/Txn', TxnRequest, { success }));
-  await connection.call(createRequest('Maintenance/HashKV', HashKVRequest, {}));
+  // A node refuses to hash a large history, but it may scan much of it first.
+  await connection.call(createRequest('Maintenance/HashKV', HashKVRequest, {})).catch((error: unknown) => {
+    if (!String(error).includes(ETCD_ERROR_BY_REASON.rangeTooLarge.message)) throw error;
+  });
 }
 
 export async function readLargeResponse(connection: Connection): Promise<void> {
