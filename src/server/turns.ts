@@ -103,6 +103,11 @@ export class FairSocket extends Duplex {
     return this.#socket.bytesWritten - this.#socket.writableLength + this.writableLength;
   }
 
+  /** Whether input has arrived that the protocol has not seen yet. */
+  get hasWaitingInput(): boolean {
+    return this.#input.length > 0;
+  }
+
   /** Whether the server has stopped reading, so that missing input is not the client's fault. */
   get isBlocked(): boolean {
     return this.#inputHolders.size > 0 || this.isPaused();

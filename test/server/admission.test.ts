@@ -161,7 +161,12 @@ test('a client is evicted only if it reads nothing while another is starved', ()
     unsentBytes: number,
     writableLength = 0,
   ): { bytesWritten: number; admission: ConnectionAdmission } => {
-    const socket = { bytesWritten: 0, writableLength, setInputHeld: () => undefined };
+    const socket = {
+      bytesWritten: 0,
+      writableLength,
+      hasWaitingInput: name === 'unheard',
+      setInputHeld: () => undefined,
+    };
     const owner = { socket, unsentBytes: () => unsentBytes, destroy: () => void evicted.push(name) };
     const admission = new ConnectionAdmission(SERVER_LIMITS, owner, budget);
     onTestFinished(() => admission.close());
@@ -170,6 +175,8 @@ test('a client is evicted only if it reads nothing while another is starved', ()
   const steady = connect('steady', 45 * VALUE_BYTES);
   // This client reads steadily too, but the kernel reports that only in large steps.
   const buffered = connect('buffered', 45 * VALUE_BYTES, 262_144);
+  // The server has not got round to this client's request for more data.
+  connect('unheard', VALUE_BYTES);
   connect('stopped', VALUE_BYTES, 262_144);
   const pinging = connect('pinging', 5 * VALUE_BYTES);
   let nowMs = 0;

@@ -188,26 +188,26 @@ describe('requests', () => {
   });
 });
 
+/** Withholds the node's replies until the server has stopped submitting renewals, and then lets all replies pass. */
+async function answerLate(): Promise<void> {
+  const replies: (() => void)[] = [];
+  service.deliver = (send) => void replies.push(send);
+  const holdSpy = vi.spyOn(FairSocket.prototype, 'setInputHeld');
+  onTestFinished(() => holdSpy.mockRestore());
+  await expect.poll(() => replies.length).toBe(1024);
+  await waitForServerClock(100);
+  expect(replies).toHaveLength(1024);
+  // The other renewals wait in the network, and not in the server's memory.
+  expect(holdSpy.mock.contexts.at(-1)).toMatchObject({
+    isBlocked: true,
+    bytesRead: expect.toSatisfy((bytes: number) => bytes < 40_000),
+  });
+  service.deliver = (send) => void setImmediate(send);
+  for (const send of replies) send();
+}
+
 describe('a burst of renewals', () => {
   const COUNT = 8000;
-
-  /** Withholds the node's replies until the server has stopped submitting renewals, and then lets all replies pass. */
-  async function answerLate(): Promise<void> {
-    const replies: (() => void)[] = [];
-    service.deliver = (send) => void replies.push(send);
-    const holdSpy = vi.spyOn(FairSocket.prototype, 'setInputHeld');
-    onTestFinished(() => holdSpy.mockRestore());
-    await expect.poll(() => replies.length).toBe(1024);
-    await waitForServerClock(100);
-    expect(replies).toHaveLength(1024);
-    // The other renewals wait in the network, and not in the server's memory.
-    expect(holdSpy.mock.contexts.at(-1)).toMatchObject({
-      isBlocked: true,
-      bytesRead: expect.toSatisfy((bytes: number) => bytes < 40_000),
-    });
-    service.deliver = (send) => void setImmediate(send);
-    for (const send of replies) send();
-  }
 
   test('is answered in full over gRPC', LONG, async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
