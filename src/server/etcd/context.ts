@@ -4,6 +4,7 @@ import { encodeUtf8 } from '../../lib/bytes.ts';
 import { fnv64 } from '../../lib/fnv64.ts';
 import type { JsonCodec } from '../../lib/codec/json.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
+import type { SchemaNode } from '../../lib/codec/schema-node.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
 import type { Operation, OperationResult, Query, QueryResult } from '../../kv/operation.ts';
 import { resolveReportedAddress, tryParseAddress, formatAddress } from '../../net/address.ts';
@@ -16,7 +17,7 @@ import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
 /** Encodes and decodes a message of etcd's API in Protobuf and JSON. */
-export type Codec<T> = ProtobufCodec<T> & JsonCodec<T>;
+export type Codec<T> = SchemaNode & ProtobufCodec<T> & JsonCodec<T>;
 
 /** The party on whose behalf a request is submitted to the node. */
 export interface Caller {
