@@ -15,8 +15,10 @@ import {
   expectNumber,
   expectObject,
   expectText,
+  isObject,
   mapValidator,
 } from '../validate.ts';
+import { PIECE_BYTES, isLarge } from './slices.ts';
 
 interface Encoding {
   toJson(value: unknown): unknown;
@@ -166,6 +168,32 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
       return value;
     },
   };
+}
+
+/** Yields the JSON text of a value in pieces. Only a piece that is a single string can be large. */
+export function* stringifyInPieces(schema: SchemaNode, value: unknown): Generator<string, void, undefined> {
+  if (!isLarge(value)) yield JSON.stringify(compile(schema).toJson(value));
+  else if (schema.kind === 'recursive') yield* stringifyInPieces(schema.inner(), value);
+  else if (schema.kind === 'array' && Array.isArray(value)) {
+    let text = '[';
+    for (const [i, item] of value.entries()) {
+      if (i > 0) text += ',';
+      for (const piece of stringifyInPieces(schema.item, item)) {
+        text += piece;
+        if (text.length < PIECE_BYTES) continue;
+        yield text;
+        text = '';
+      }
+    }
+    yield `${text}]`;
+  } else if (schema.kind === 'struct' && isObject(value)) {
+    const fields = describeFields(schema).descriptors.filter((field) => !isOmitted(field, value[field.name]));
+    for (const [i, { name, valueSchema }] of fields.entries()) {
+      yield `${i === 0 ? '{' : ','}"${name}":`;
+      yield* stringifyInPieces(valueSchema, value[name]);
+    }
+    yield '}';
+  } else yield JSON.stringify(compile(schema).toJson(value));
 }
 
 export interface JsonCodec<T> {
