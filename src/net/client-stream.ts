@@ -51,7 +51,7 @@ const document: Schema<StatusDocumentReply['document']> = converted(text(STATUS_
 });
 const reply: Schema<RemoteReply> = extendUnion(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS_CODEC = createProtobufListCodec(clientItem, ITEMS_MAX);
-const NODE_ITEMS_CODEC = createProtobufListCodec(
+export const NODE_ITEMS_CODEC: ProtobufListCodec<NodeItem<RemoteReply>> = createProtobufListCodec(
   extendUnion(eventItem, { reply: [2, { id: natural(), reply }] }),
   ITEMS_MAX,
 );
