@@ -12,6 +12,7 @@ const FILES = [
   'kv/state-machine',
   'sim/script/client-history',
   'node/handshakes',
+  'node/paused-reads',
   'cli/offline/inspect',
   'raft/determinism',
   'raft/paper',
