@@ -33,6 +33,7 @@ export function describeTotals(
     // The faults are sorted by name, so that two reports can be compared line by line.
     `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
+    `  paused      ${totals.pausedReadCount} reads continued after their share of a turn was used up`,
     `  run twice   ${totals.rerunSeedCount} seeds, compared event by event`,
     `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
   ];
@@ -94,6 +95,7 @@ export function convertTotalsToJson(totals: Totals): Readonly<Record<string, unk
     faults: [...totals.faults],
     paths: [...totals.paths],
     seedsRunTwice: totals.rerunSeedCount,
+    pausedReads: totals.pausedReadCount,
     vacuous: totals.vacuous,
     failures: totals.failures,
   };

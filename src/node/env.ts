@@ -94,7 +94,7 @@ export interface NodeOptions {
   readonly historyRevisions?: number;
   /** A fixed size limit of the history. By default the limit depends on the size of the data and the free space. */
   readonly historyBytesMax?: number;
-  /** The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests set it. */
+  /** The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests and the fuzzer set it. */
   readonly readWorkPerTurn?: number | undefined;
   readonly segmentBytesMax?: number;
   /**

@@ -48,6 +48,8 @@ export interface SimNodeSettings {
   readonly reserveBytes: number;
   /** See `NodeOptions.memoryBytesMax`. */
   readonly memoryBytesMax?: number | undefined;
+  /** See `NodeOptions.readWorkPerTurn`. */
+  readonly readWorkPerTurn?: number | undefined;
   readonly storage: StorageChoice;
   /** The name of the mutant that this run uses, or undefined for a correct node. */
   readonly mutantName: string | undefined;
@@ -190,6 +192,8 @@ export interface Observation extends ReturnType<Node['getInvariantState']> {
   readonly appendedEntries: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
   /** The hash of the state machine at `raft.applied`. */
   readonly stateHash: string;
+  /** The number of reads that began to pause since the last observation. */
+  readonly pausedReadCount: number;
 }
 
 /** Runs the nodes of a simulation. Each node receives its calls in order. */

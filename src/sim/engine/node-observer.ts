@@ -17,6 +17,7 @@ export class NodeObserver {
   #firstIndex: LogIndex = 1;
   #hashedIndex: LogIndex = -1;
   #stateHash = '';
+  #pausedReadCount = 0;
 
   constructor(node: Node) {
     this.#node = node;
@@ -31,8 +32,11 @@ export class NodeObserver {
       this.#hashedIndex = raft.applied;
       this.#stateHash = this.#node.stateHash;
     }
+    const pausedReadCount = this.#node.pausedReadCount - this.#pausedReadCount;
+    this.#pausedReadCount += pausedReadCount;
     return {
       ...state,
+      pausedReadCount,
       truncatedAfter,
       appendedEntries: appended.map((entry) => ({
         index: entry.index,

@@ -259,7 +259,7 @@ function generateNodeSettings(
   };
 }
 
-type StorageSettings = Pick<SimNodeSettings, 'historyRevisions' | 'reserveBytes' | 'storage'>;
+type StorageSettings = Pick<SimNodeSettings, 'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn'>;
 
 /**
  * Generates the storage settings. The size limits of the LSM tree are so low that it flushes and compacts constantly. The
@@ -282,7 +282,10 @@ function generateStorageSettings(profile: NodeProfile, seedName: string): Storag
   };
   const usesLsm = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
   const reserveBytes = random.pick([500, 2000, 8000]);
+  const pauseRandom = new Random(`${seedName}/pauses`);
   return {
+    // In some runs, the share of reads is so small that a scan of a few keys pauses.
+    readWorkPerTurn: pauseRandom.chance(0.25) ? pauseRandom.pick([1, 8, 24]) : undefined,
     historyRevisions,
     reserveBytes,
     storage: usesLsm ? { kind: 'lsm', options } : { kind: 'memory' },

@@ -60,6 +60,8 @@ export interface RunReport {
   /** A hash of all events and their outcomes. Equal runs have equal hashes. */
   readonly hash: string;
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
+  /** The number of reads that paused because their share of a turn was used up. */
+  readonly pausedReadCount: number;
   /** How often each kind of fault happened. */
   readonly faults: Readonly<Record<string, number>>;
   /** The code paths that the run has covered. See {@link PathCoverage}. */
@@ -134,6 +136,7 @@ export function executeRun(
     readonly seed: number;
     readonly time: { readonly nowMs: number; readonly eventCount: number; readonly hash: RunHash };
     readonly operations: RunReport['operations'];
+    readonly reads?: { readonly pausedCount: number };
     readonly faultSchedule: FaultSchedule;
     readonly paths: PathCoverage;
   },
@@ -163,6 +166,7 @@ export function executeRun(
     events: time.eventCount,
     hash: time.hash.toHex(),
     operations: { ok, failed, unknown },
+    pausedReadCount: run.reads?.pausedCount ?? 0,
     faults: faultSchedule.counts,
     paths: paths.sortedPaths,
     isVacuous: ok < SUCCESSFUL_OPERATIONS_MIN || !isHistoryChecked,

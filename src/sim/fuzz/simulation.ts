@@ -66,6 +66,7 @@ class Simulation implements RunState, SchedulerObserver {
   readonly #responses: ResponseChecker = new ResponseChecker();
   readonly #leadership: LeaderChecker;
   readonly #paths: PathCoverage = new PathCoverage();
+  readonly #reads = { pausedCount: 0 };
   /** Nodes to which clients send requests. */
   #servingNodes: readonly NodeId[];
   #mayBeginOperations = true;
@@ -113,7 +114,7 @@ class Simulation implements RunState, SchedulerObserver {
         scheduler.submit(to, request, onResponse, submitOptions);
       },
     };
-    this.workload = new Workload({ ...plan, seed, ...clientOptions });
+    this.workload = new Workload({ ...plan, ...nodeSettings, ...clientOptions });
     this.#expiringKeys = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...clientOptions });
   }
 
@@ -126,6 +127,7 @@ class Simulation implements RunState, SchedulerObserver {
       seed,
       time,
       operations: workload.counts,
+      reads: this.#reads,
       faultSchedule: schedule,
       paths: this.#paths,
     };
@@ -196,6 +198,7 @@ class Simulation implements RunState, SchedulerObserver {
 
   onTurnFinished(node: NodeId, result: RunningNodeResult): void {
     this.traffic.recordTurn(node, result.messageCount, result.observation.appendedEntries.length);
+    this.#reads.pausedCount += result.observation.pausedReadCount;
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     for (const situation of listLossSituations(this, node, result)) this.#paths.add(`${LOSS_PATH}${situation}`);

@@ -12,6 +12,7 @@ const COUNTER_NAMES = [
   'ok',
   'failed',
   'unknown',
+  'pausedReadCount',
   'vacuous',
   'rerunSeedCount',
 ] as const;
@@ -39,6 +40,7 @@ export const EMPTY_TOTALS: Totals = {
   ok: 0,
   failed: 0,
   unknown: 0,
+  pausedReadCount: 0,
   vacuous: 0,
   rerunSeedCount: 0,
   faults: new Map(),
@@ -54,6 +56,7 @@ export function createTotals(result: RunResult, wasRerun: boolean): Totals {
     simulatedMs: report.simulatedMs,
     events: report.events,
     ...report.operations,
+    pausedReadCount: report.pausedReadCount,
     vacuous: report.isVacuous ? 1 : 0,
     rerunSeedCount: wasRerun ? 1 : 0,
     faults: new Map(Object.entries(report.faults)),

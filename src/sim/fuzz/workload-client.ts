@@ -4,7 +4,7 @@
  */
 import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
-import { type KeyValue, type Query, createCas, createDelete, createPut } from '../../kv/operation.ts';
+import { type KeyValue, type Query, createCas, createDelete, createPut, createRangeQuery } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
@@ -16,9 +16,14 @@ import type { ClientResponse } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
 import type { RunPlan } from './generate.ts';
 
+export interface ClientOptions extends Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'> {
+  /** If it is set, clients with a session get a key by reading the range of all keys, because a lookup cannot pause. */
+  readonly readWorkPerTurn?: number | undefined;
+}
+
 /** What the clients of a run share: the keys, the clock, the network and the history. */
 export interface ClientContext {
-  readonly options: Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'>;
+  readonly options: ClientOptions;
   readonly keys: readonly string[];
   /** The simulated time at which the clients last ran or received a response. */
   readonly nowMs: number;
@@ -45,6 +50,8 @@ const BACKOFF_MS_MAX = 40;
 
 const SCAN_QUERY: Query = { kind: 'page', range: createPrefixRange('k'), revision: 0, limit: 1000 };
 const SCAN_REQUEST: Request = { kind: 'query', query: SCAN_QUERY };
+/** The limit is never reached. It makes the node count the keys separately from reading them. */
+const RANGE_REQUEST: Request = { kind: 'query', query: { ...createRangeQuery(createPrefixRange('k')), limit: 1000 } };
 
 /** An operation whose result is not yet known. A `txn` action is always a scan of all keys. */
 type PlannedAction = Action | { readonly kind: 'openSession' };
@@ -136,6 +143,7 @@ export class WorkloadClient {
       case 'txn':
         return SCAN_REQUEST;
       case 'get':
+        if (this.#usesSession && this.#context.options.readWorkPerTurn !== undefined) return RANGE_REQUEST;
         return { kind: 'query', query: { kind: 'get', key: textToLatin1(action.key) } };
       case 'delete':
         return createWriteRequest(createDelete(textToLatin1(action.key)), this.#nextCommandSession());
@@ -230,6 +238,12 @@ export class WorkloadClient {
         ]),
       );
       return this.#recordSuccess(pendingOperation, createScan(this.#context.keys, values));
+    }
+    if (action.kind === 'get' && result?.kind === 'range') {
+      const { keyValues, count } = result;
+      if (count !== keyValues.length) fail('linearizable read', `a range of ${keyValues.length} keys counted ${count}`);
+      const keyValue = keyValues.find(({ key }) => key === action.key);
+      return this.#endRead(pendingOperation, action.key, keyValue);
     }
     if (action.kind === 'get' && result?.kind === 'get')
       return this.#endRead(pendingOperation, action.key, result.keyValue);

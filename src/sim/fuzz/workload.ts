@@ -10,12 +10,9 @@ import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
-import { type ClientContext, WorkloadClient, isWrite } from './workload-client.ts';
+import { type ClientContext, type ClientOptions, WorkloadClient, isWrite } from './workload-client.ts';
 
-export interface WorkloadOptions extends Pick<
-  RunPlan,
-  'clientCount' | 'keyCount' | 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'
-> {
+export interface WorkloadOptions extends Pick<RunPlan, 'clientCount' | 'keyCount'>, ClientOptions {
   readonly seed: string;
   readonly nowMs: () => number;
   /** Sends a request to a node. `onResponse` is called at most once. */

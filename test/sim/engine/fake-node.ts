@@ -103,6 +103,7 @@ export class FakeNode {
     this.#isFirstObservation = false;
     const lastIndex = this.entries.length;
     return {
+      pausedReadCount: 0,
       raft: {
         id: this.id,
         role: this.role,

@@ -35,6 +35,7 @@ function createLeader(
     appendedEntries: [],
     snapshotIndex: 0,
     stateHash: '',
+    pausedReadCount: 0,
   };
   scheduledNode.bootId = 1;
   return scheduledNode;

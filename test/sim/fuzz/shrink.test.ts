@@ -27,6 +27,7 @@ function createFailingSystem(
       operations: { ok: 1, failed: 0, unknown: 0 },
       faults: {},
       paths: [],
+      pausedReadCount: 0,
       isVacuous: false,
     } as const;
     const areAllInjected = (numbers: readonly number[]): boolean =>

@@ -13,6 +13,7 @@ function createRunResult(seed: number, invariant?: string): RunResult {
     operations: { ok: 3, failed: 2, unknown: 1 },
     faults: { crash: seed },
     paths: ['a', ...(seed > 1 ? ['b'] : [])],
+    pausedReadCount: seed,
     isVacuous: seed === 2,
   } as const;
   const failure = invariant === undefined ? undefined : { invariant, message: '', atMs: 0, event: 0, script: [] };
@@ -35,6 +36,7 @@ describe('addTotals()', () => {
       ok: 9,
       failed: 6,
       unknown: 3,
+      pausedReadCount: 6,
       vacuous: 1,
       rerunSeedCount: 1,
     });
