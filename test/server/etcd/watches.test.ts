@@ -237,6 +237,8 @@ test('a watch whose first change in a long time is dropped does not read again f
   store.put('k');
   store.runUntilIdle();
   expect(client.listEvents(0)).toEqual([]);
+  // These values push the compacted revisions out of the node's cache of recent changes.
+  for (let i = 0; i < 10; i++) store.put('other', 1_000_000);
   client.read();
   store.runUntilIdle();
   expect(client.listEvents(0)).toEqual(['k@6']);
