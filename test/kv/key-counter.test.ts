@@ -2,8 +2,10 @@
 import { describe, expect, test } from 'vitest';
 import { BUDGET } from '../../src/kv/budget.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
+import { KeyCounter } from '../../src/kv/key-counter.ts';
 import { type Operation, type Query, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { WorkMeter, runToEnd } from '../../src/kv/work-meter.ts';
 import { type KeyRange, createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
@@ -87,4 +89,27 @@ describe.each(['memory', 'lsm'])('on the %s engine', (kind) => {
     for (let i = 0; i < 1000; i++) apply(machine, createPut('x', ''));
     expect(measureWork(machine, createPage({ start: 'x', end: 'x\0' }, 2))).toBeGreaterThan(1000);
   });
+});
+
+test('a key that a client sends never becomes the start of a segment, where it would stay in memory', () => {
+  const keys = Array.from({ length: 2000 }, (_, i) => formatKey(i));
+  const scanStarts: string[] = [];
+  const counter = new KeyCounter({
+    revision: 1,
+    keyCount: keys.length,
+    liveBytes: 0,
+    meter: new WorkMeter(),
+    scanInSteps: () => [],
+    countFirstKeys({ start, end = 'z' }, workMax) {
+      scanStarts.push(start);
+      const found = keys.filter((key) => key >= start && key < end).slice(0, workMax);
+      return found.length < workMax ? { count: found.length } : { count: workMax, stopKey: `${found.at(-1)}\0` };
+    },
+  });
+  const longStart = formatKey(999).padEnd(60_000, 'x');
+  expect(runToEnd(counter.count({ start: longStart, end: undefined }, 0))).toBe(1000);
+  // A count that ends inside a segment scans that segment from its start.
+  scanStarts.length = 0;
+  expect(runToEnd(counter.count({ start: 'k', end: formatKey(1100) }, 0))).toBe(1100);
+  expect(scanStarts.filter((start) => start.length > 10)).toHaveLength(0);
 });
