@@ -42,11 +42,11 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   await pressAndExpect('Escape', /^(?![^]*Tour 1)/);
 
   pty.resize(60, 20);
-  await pressAndExpect('1', /needs\s+80×24/);
+  await pollScreen(pty, 'a request for more room', (screen) => /needs\s+80×24/.test(screen));
   pty.resize(80, 24);
   // Keys are ignored until the demo has noticed the new size.
   await pollScreen(pty, 'the dashboard', (screen) => screen.includes('c crash'));
-  await pressAndExpect('Right', /^ oxide-kv.*\n.*✓ linearizable[^]*▸n2[^]*c crash.*h heal/);
+  await pressAndExpect('Right', /^ oxide-kv.*\n.*✓ linearizable[^]*▸n3[^]*c crash.*h heal/);
   await pressAndExpect('q', /ready\$\s*$/);
   expect(pty.flags()).toMatchObject({ isAlternateScreen: false, isCursorShown: true });
 });
