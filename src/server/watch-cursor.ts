@@ -95,7 +95,8 @@ export class WatchCursor implements Watch {
     // An event without changes is never dropped, because an idle watch would then fall behind a compaction.
     if (changes.length > 0 && this.#listener.accepts?.(isCollecting) === false) return this.#stopWaiting();
     const bytes = measureChanges(changes);
-    if (skip > 0 && this.#listener.needsWholeRevisions === true) {
+    const isCut = skip > 0 && this.#listener.needsWholeRevisions === true;
+    if (isCut && before === after) {
       // Collecting cannot pause, so it begins only when there is room for the largest revision.
       if (this.#part?.bytes !== REVISION_BYTES_MAX) return this.#wait(REVISION_BYTES_MAX);
       if (bytes > REVISION_BYTES_MAX) return this.#onEvent(REVISION_TOO_LARGE);
@@ -104,9 +105,11 @@ export class WatchCursor implements Watch {
     }
     if (bytes > 0 && !this.#admission.admit(bytes, this.#part)) return this.#wait(bytes);
     this.#stopWaiting();
-    this.#position = { after, skip };
-    this.#undeliveredFrom = undefined;
-    this.#listener.onEvent(isCollecting ? { ...event, changes } : event);
+    // Only one revision is collected at a time. The whole revisions before it go first, and its beginning is read again.
+    this.#position = { after, skip: isCut ? 0 : skip };
+    this.#undeliveredFrom = isCut ? this.#position : undefined;
+    const delivered = isCut ? changes.filter(({ modRevision }) => modRevision <= after) : changes;
+    this.#listener.onEvent(isCollecting || isCut ? { kind: 'changes', revision: after, changes: delivered } : event);
   }
 
   #wait(bytes: number): void {
