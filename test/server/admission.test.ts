@@ -175,6 +175,8 @@ test('a client is evicted only if it reads nothing while another is starved', ()
   const steady = connect('steady', 45 * VALUE_BYTES);
   // This client reads steadily too, but the kernel reports that only in large steps.
   const buffered = connect('buffered', 45 * VALUE_BYTES, 262_144);
+  // This client has a large HTTP/2 window, and asks for more data only when it has read half of it.
+  const windowed = connect('windowed', VALUE_BYTES);
   // The server has not got round to this client's request for more data.
   connect('unheard', VALUE_BYTES);
   connect('stopped', VALUE_BYTES, 262_144);
@@ -185,6 +187,7 @@ test('a client is evicted only if it reads nothing while another is starved', ()
       steady.bytesWritten += 20_000;
       pinging.bytesWritten += 17;
       if (i % 5 === 0) buffered.bytesWritten += 1_400_000;
+      if (i % 5 === 0) windowed.bytesWritten += 2_000_000;
       budget.check((nowMs += 1000));
     }
   };

@@ -27,6 +27,9 @@ export interface Caller {
   readonly admission?: AdmissionController;
   /** See {@link SubmitOptions.isInternal}. */
   readonly isInternal?: boolean;
+  readonly isEnded?: boolean;
+  /** The caller that this one stands for, and whose end makes a waiting read needless. */
+  readonly wrapped?: Caller;
   fail(error: EtcdError): void;
 }
 
@@ -208,8 +211,9 @@ export class Context {
         this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, onResult);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
-    if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);
-    else caller.admission.submit(this.service, request, this.getSubmitOptions(caller), onReply);
+    const options = this.getSubmitOptions(caller);
+    if (caller.admission === undefined) this.service.submit(request, options, onReply);
+    else caller.admission.submit(this.service, request, options, onReply, undefined, caller.wrapped ?? caller);
   }
 
   #deliverResult<R extends OperationResult | QueryResult, K extends string>(

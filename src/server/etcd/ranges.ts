@@ -24,6 +24,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
   const caller: Caller = {
     timeoutMs: output.timeoutMs,
     admission: output.admission,
+    wrapped: output,
     fail(error) {
       if (error === ETCD_ERROR_BY_REASON.rangeTooLarge && isInKeyOrder(query))
         readInPages(context, query, isLocal, output);
