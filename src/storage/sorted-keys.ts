@@ -104,7 +104,7 @@ export class SortedKeys {
 }
 
 /** Returns the index of the first key that is not below `key`. */
-function lowerBound(keys: readonly string[], key: string): number {
+export function lowerBound(keys: readonly string[], key: string): number {
   let low = 0;
   let high = keys.length;
   while (low < high) {
