@@ -17,6 +17,8 @@ export class StaleReadError extends Error {}
 
 export class WorkMeter {
   work: number = 0;
+  /** The part of {@link work} that has added versions. A paused scan may yet have to visit them. */
+  putWork: number = 0;
   /** Reads pause once {@link work} has reached this value. It is Infinity while an entry is applied. */
   pauseAtWork: number = Infinity;
   /** Called every few milliseconds during long work. It must not change the state machine. */

@@ -31,6 +31,8 @@ interface Task<T> {
   /** The steps of a paused read. They are undefined while the read waits to begin again. */
   steps: Steps<T> | undefined;
   hasFailed: boolean;
+  /** The meter's `putWork` at the last slice. */
+  putWork?: number;
 }
 
 export class ReadQueue<T extends { readonly kind: string }> {
@@ -105,7 +107,10 @@ export class ReadQueue<T extends { readonly kind: string }> {
   #runSlice(task: Task<T>, isNextInLine: boolean): 'done' | 'paused' | 'failed' {
     const meter = this.#getMeter();
     const startWork = meter.work;
-    meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN;
+    // A scan also visits the keys that are appended while it pauses. It must be faster than the writers, or it would never end.
+    const catchUpWork = task.steps === undefined ? 0 : 2 * (meter.putWork - (task.putWork ?? 0));
+    task.putWork = meter.putWork;
+    meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN + catchUpWork;
     let result: T | undefined;
     try {
       const started = task.steps ?? task.read.start();

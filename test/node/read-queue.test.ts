@@ -173,3 +173,31 @@ describe('a watch', () => {
     expect(machine.meter.work - work).toBeLessThan(5000);
   });
 });
+
+test.each<[string, Query]>([
+  ['count', { ...LIST, countOnly: true }],
+  ['first page', { ...LIST, limit: 10 }],
+  ['list', LIST],
+])('a %s finishes although each turn appends more than a turn may read', (_name, query) => {
+  const fixture = new Fixture();
+  const value = 'v'.repeat(1_000_000);
+  const replies = fixture.submit(query);
+  for (let turn = 0; turn < 20 && replies.length === 0; turn++) {
+    fixture.runTurn();
+    for (let i = 0; i < 4; i++) fixture.apply(createPut(`kz${100 + turn}/${i}`, value));
+  }
+  expect(replies).toMatchObject([{ result: { kind: 'range' } }]);
+});
+
+test('the keys of a lease are listed over several turns, as they were when the read began', () => {
+  const fixture = new Fixture();
+  const keys = Array.from({ length: READ_WORK_PER_TURN + 1000 }, (_, i) => `leased${i}`);
+  fixture.apply({ kind: 'leaseGrant', id: 1n, ttlSeconds: 60 });
+  for (const key of keys) fixture.apply({ ...createPut(key, ''), lease: 1n });
+  const replies = fixture.submit({ kind: 'leaseTimeToLive', id: 1n, keys: true });
+  fixture.runTurn();
+  expect(replies).toEqual([]);
+  fixture.apply({ kind: 'leaseRevoke', id: 1n });
+  fixture.finish();
+  expect(replies).toMatchObject([{ result: { lease: { keys: keys.toSorted() } } }]);
+});
