@@ -55,7 +55,7 @@ test(
     expect(await exitCode, output.stderr).toBe(0);
     const [comparison = '', details = ''] = output.stdout.split('\n\n');
     expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(10);
-    expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(22);
+    expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(27);
     expect(readdirSync(data)).toEqual([]);
   },
 );

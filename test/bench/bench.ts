@@ -227,7 +227,10 @@ async function measureFilledStore(entry: Entry): Promise<void> {
     during: string,
     work: Parameters<typeof large.measureSilenceCpuMs>[1],
   ): Promise<void> => {
-    const rows = [{ label: `longest silence, CPU ms: ${during}`, isDetail: true }];
+    const rows = [
+      { label: `longest silence, CPU ms of the node's thread: ${during}`, isDetail: true },
+      { label: `longest silence, CPU ms of all threads: ${during}`, isDetail: true },
+    ];
     if (entry.hasHeavyReads) await measure(entry, rows, () => large.measureSilenceCpuMs(cluster, work));
   };
   if (!(await fillStore(entry, size))) return;

@@ -115,24 +115,30 @@ export async function measureListCpuMs(cluster: StoreCluster, keys: number): Pro
 }
 
 /**
- * Asks the leader for its status again and again while `work` runs. Returns the longest wait for a response, in CPU time of the
- * leader's process, which a busy machine changes less than it changes real time. The resolution is 10 ms.
+ * Asks the leader for its status again and again while `work` runs. Returns the longest wait for a response, in CPU time, which
+ * a busy machine changes less than it changes real time. The resolution is 10 ms.
+ *
+ * The first figure is for the thread that runs the node, and includes its share of garbage collections. The second is for the
+ * whole process. It adds V8's helper threads, which mark the whole heap for a major collection while the node keeps running.
  */
 export async function measureSilenceCpuMs(
   cluster: StoreCluster,
   work: (connection: Connection) => Promise<unknown>,
-): Promise<number> {
+): Promise<readonly [threadMs: number, processMs: number]> {
   const leader = await cluster.findLeader();
+  const thread = cluster.findBusiestThread(leader);
   const prober = cluster.connect(leader);
   await prober.call(STATUS);
-  let longestMs = 0;
+  let [threadMs, processMs] = [0, 0];
   const probe = async (): Promise<void> => {
-    const startCpuMs = cluster.readCpuMs([leader]);
+    const startThreadMs = cluster.readThreadCpuMs(leader, thread);
+    const startProcessMs = cluster.readCpuMs([leader]);
     await prober.call(STATUS);
-    longestMs = Math.max(longestMs, cluster.readCpuMs([leader]) - startCpuMs);
+    threadMs = Math.max(threadMs, cluster.readThreadCpuMs(leader, thread) - startThreadMs);
+    processMs = Math.max(processMs, cluster.readCpuMs([leader]) - startProcessMs);
   };
   await repeatDuring(probe, () => work(cluster.connect(leader)));
-  return longestMs;
+  return [threadMs, processMs];
 }
 
 /** Sends 64 short lists at once, and then reads that visit many keys and return few. */

@@ -1,9 +1,10 @@
 /** Runs three processes of etcd or of Oxide-KV on loopback, with their default settings. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { at } from '../../src/lib/assert.ts';
 import { Empty, RangeRequest, StatusResponse } from '../../src/net/etcd-messages.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { Connection, type GrpcRequest, createRequest } from './grpc.ts';
@@ -24,6 +25,12 @@ const STDERR_CHARS_MAX = 2000;
 
 export function findExecutable(checkout: string): string {
   return join(checkout, 'dist', 'bin', 'oxide-kv.js');
+}
+
+function parseCpuMs(stat: string): number {
+  // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and `stime`.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK;
 }
 
 export class StoreCluster {
@@ -106,14 +113,20 @@ export class StoreCluster {
 
   /** Returns the CPU time that all threads of these nodes have used so far. */
   readCpuMs(ids: readonly number[] = NODE_IDS): number {
-    let ticks = 0;
-    for (const id of ids) {
-      const stat = this.#readProcFile(id, 'stat');
-      // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and `stime`.
-      const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-      ticks += Number(fields[11]) + Number(fields[12]);
-    }
-    return ticks * MS_PER_TICK;
+    return ids.reduce((sum, id) => sum + parseCpuMs(this.#readProcFile(id, 'stat')), 0);
+  }
+
+  /** Returns the thread that has used the most CPU time so far. After a load, that is the thread that runs the node. */
+  findBusiestThread(id: number): string {
+    const threads = readdirSync(this.#getProcPath(id, 'task'));
+    return at(
+      threads.toSorted((a, b) => this.readThreadCpuMs(id, b) - this.readThreadCpuMs(id, a)),
+      0,
+    );
+  }
+
+  readThreadCpuMs(id: number, thread: string): number {
+    return parseCpuMs(this.#readProcFile(id, `task/${thread}/stat`));
   }
 
   /** Returns the mean resident memory of the nodes. It includes mapped files, such as etcd's database. */
@@ -123,9 +136,13 @@ export class StoreCluster {
   }
 
   #readProcFile(id: number, name: string): string {
+    return readFileSync(this.#getProcPath(id, name), 'utf8');
+  }
+
+  #getProcPath(id: number, name: string): string {
     const pid = this.#processes.get(id)?.pid;
     if (pid === undefined) throw new Error(this.#crash ?? `node ${id} does not run`);
-    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
+    return `/proc/${pid}/${name}`;
   }
 
   #spawn(id: number): void {
