@@ -53,3 +53,21 @@ test('many changes reach exactly their watches, without being compared with ever
   expect(received).toEqual(ranges.map((range) => keys.filter((key) => contains(range, key))));
   expect(comparisonCount).toBeLessThan(300_000);
 });
+
+test('progress notifications to many idle watches are spread over several batches of changes', () => {
+  const machine = new StateMachine(new MemoryEngine());
+  const watches = new Watches({ machine, wake: () => {}, historyRevisions: 4, findIsolationError: () => undefined });
+  let notifiedCount = 0;
+  for (let i = 0; i < 5000; i++)
+    watches.open(
+      { range: createSingleKeyRange('idle'), after: machine.store.revision, prevKv: false },
+      (event) => (notifiedCount += event.kind === 'changes' ? 1 : 0),
+      () => expect.fail('No read is needed'),
+    );
+  const counts = ['a', 'b'].map((key) => {
+    machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(createPut(key, ''))));
+    watches.advance(0);
+    return notifiedCount;
+  });
+  expect(counts).toEqual([4096, 5000]);
+});
