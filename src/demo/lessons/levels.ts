@@ -1,6 +1,5 @@
 /** Parses the texts of the built-in levels, and groups them into chapters. */
 import { type Level, parseLevel } from './level.ts';
-import { FINAL_LEVEL } from './levels/complete-algorithm.ts';
 import { EXTENSION_LEVELS } from './levels/extensions.ts';
 import { ELECTION_LEVELS } from './levels/leader-election.ts';
 import { REPLICATION_LEVELS } from './levels/log-replication.ts';
@@ -20,5 +19,4 @@ export const LEVELS: readonly Level[] = Object.entries({
   'Unreliable networks': NETWORK_LEVELS,
   'Snapshots and membership': SNAPSHOT_AND_MEMBERSHIP_LEVELS,
   Extensions: EXTENSION_LEVELS,
-  'The complete algorithm': [FINAL_LEVEL],
 }).flatMap(([chapter, texts]) => texts.map((text) => Object.assign(parseLevel(text), { chapter })));

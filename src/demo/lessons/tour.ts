@@ -44,10 +44,10 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   },
   {
     ...CLUSTER,
-    title: 'One leader per term',
+    title: 'Two candidates',
     prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
     text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
-    question: createQuestion('Can both become leader of term 1?', 'Yes, if messages are late', 'No, never (right)'),
+    question: createQuestion('Can both become leader of term 1?', 'Yes', 'No (right)'),
     goals: ['leader', 'equal'],
     explanation:
       'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**.\n\nThe loser became a follower when it heard from the winner (§5.2).',
@@ -55,7 +55,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   },
   {
     ...CLUSTER,
-    title: 'Heartbeats',
+    title: 'An idle cluster',
     prelude: ['run until leader n1', 'run until committed 1', 'run 20ms'],
     text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.',
     question: createQuestion(
@@ -85,9 +85,9 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
     question: createQuestion(
       'When may n1 report success?',
-      'At once',
-      'When it knows that three servers store it (right)',
-      'When all five store it',
+      'When it has its own copy',
+      'When it knows of three copies (right)',
+      'When it knows of five copies',
     ),
     goals: ['ok'],
     explanation:
@@ -99,7 +99,12 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'Applying an entry',
     prelude: [...X_IS_SENT, 'run until ok'],
     text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
-    question: createQuestion('Has n2 applied `x=1`?', 'Yes, when it stored the entry', 'Not yet (right)'),
+    question: createQuestion(
+      'What does n2 need before it applies `x=1`?',
+      'A message from n1 (right)',
+      'A message from a majority',
+      'A read from a client',
+    ),
     goals: ['x = 1 on n2'],
     explanation:
       'n2 did not know that the entry was committed. The leader includes its `commitIndex` in every AppendEntries and heartbeat. Only when that arrived did n2 apply `x=1`, and raise its `lastApplied` to 2 (§5.3).',
@@ -112,9 +117,9 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     text: 'Next, n1 crashes. It loses its memory, but keeps what Raft requires on stable storage: its current term, its vote and its log.',
     question: createQuestion(
       'How do the followers find out?',
-      'n1 tells them',
-      'A client tells them',
-      'The heartbeats stop (right)',
+      'n1 reports it',
+      'Their timers elapse (right)',
+      'A client reports it',
     ),
     goals: ['leader n2'],
     explanation:
@@ -123,7 +128,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   },
   {
     ...CLUSTER,
-    title: 'Up-to-date logs',
+    title: 'Who can be elected',
     prelude: [
       ...N1_LEADS,
       'partition n1 n2 n3 | n4 n5',
@@ -134,7 +139,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'heal',
     ],
     text: '`x=1` is committed, but only n1, n2 and n3 store it: n4 and n5 were unreachable. Then n1 crashed. Next, the election timeout of n5 elapses first.',
-    question: createQuestion('Will n5 win this election?', 'Yes, it asks first', 'No (right)'),
+    question: createQuestion('Will n5 win this election?', 'Yes', 'No (right)'),
     goals: ['leader n2'],
     explanation:
       'n2 and n3 refused, because their logs are more **up-to-date**: a later last term wins, and on a tie, the longer log.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
@@ -142,7 +147,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   },
   {
     ...CLUSTER,
-    title: 'A stale leader',
+    title: 'Two leaders',
     prelude: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
     text: 'In this run n1 did not crash, but was isolated by the network. It still acts as the leader of term 1, while the others have elected n2 in term 2. Next, the network heals.',
     question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
@@ -153,12 +158,12 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   },
   {
     ...CLUSTER,
-    title: 'Overwriting an entry',
+    title: 'Two entries for one index',
     prelude: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
     text: 'This is the same run, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
     question: createQuestion(
       'What becomes of `y=2`?',
-      'All servers get it',
+      'It is replicated',
       'It moves to index 4',
       'It is overwritten (right)',
     ),

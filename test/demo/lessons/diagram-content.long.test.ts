@@ -123,7 +123,6 @@ const RULE_VIOLATION_TEXTS: Readonly<Record<string, RegExp>> = {
   'forgets-its-vote': /restarts\. Its `votedFor` is empty/,
   'commits-without-majority': /only 2 of 5 servers and \*\*commits/,
   'commits-old-terms-by-counting': /counts 3 replicas and \*\*commits\*\* this entry of term/,
-  'any-log-wins': /although the log of n\d is more up-to-date/,
   'longest-log-wins': /although the log of n\d is more up-to-date/,
   'ignores-the-previous-term': /accepts an AppendEntries/,
   'truncates-on-every-append': /delayed AppendEntries .* although no entry conflicts/,
@@ -144,25 +143,22 @@ describe('the solution of a level', () => {
     await executor.cluster.stop();
   });
 
-  test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
-    'the story of $name agrees with its trace',
-    async (level) => {
-      await playLevel(level, level.solution, executor);
-      const [trace, violation] = [executor.time.trace(), executor.time.violation()];
-      const story = buildDiagramContent(trace, violation, level.mutantName);
-      expect(story.steps.length).toBeLessThanOrEqual(4);
-      expectStoryMatchesTrace(story, trace);
-      expectTimeOrder(story, trace);
-      expectValidLayout(story, trace);
-      if (level.mutantName === undefined) return expect(story.violatedProperty).toBeUndefined();
-      expect(story.steps.at(-1)).toMatchObject({
-        frameIndex: violation?.frameIndex,
-        server: { id: violation?.servers[0] },
-      });
-      expect(story.steps.find(({ breaksRule }) => breaksRule)?.text).toMatch(
-        defined(RULE_VIOLATION_TEXTS[level.mutantName], level.mutantName),
-      );
-      expect(story.deliveries.length).toBeGreaterThan(0);
-    },
-  );
+  test.each(LEVELS)('the story of $name agrees with its trace', async (level) => {
+    await playLevel(level, level.solution, executor);
+    const [trace, violation] = [executor.time.trace(), executor.time.violation()];
+    const story = buildDiagramContent(trace, violation, level.mutantName);
+    expect(story.steps.length).toBeLessThanOrEqual(4);
+    expectStoryMatchesTrace(story, trace);
+    expectTimeOrder(story, trace);
+    expectValidLayout(story, trace);
+    if (level.mutantName === undefined) return expect(story.violatedProperty).toBeUndefined();
+    expect(story.steps.at(-1)).toMatchObject({
+      frameIndex: violation?.frameIndex,
+      server: { id: violation?.servers[0] },
+    });
+    expect(story.steps.find(({ breaksRule }) => breaksRule)?.text).toMatch(
+      defined(RULE_VIOLATION_TEXTS[level.mutantName], level.mutantName),
+    );
+    expect(story.deliveries.length).toBeGreaterThan(0);
+  });
 });

@@ -24,27 +24,13 @@ afterAll(async () => {
   await executor.cluster.stop();
 });
 
-const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0);
-
-test('the last level is the only one without a solution, and it disables no Raft rule', () => {
-  const levelsWithoutSolution = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
-  expect(levelsWithoutSolution.map(({ name, mutantName }) => [name, mutantName])).toEqual([
-    ['try-to-break-it', undefined],
-  ]);
-  expect(levelsWithoutSolution).toEqual(LEVELS.slice(-1));
-});
-
 /** One level of each chapter. */
-const SAMPLE_LEVELS = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
+const SAMPLE_LEVELS = [...new Map(LEVELS.map((level) => [level.chapter, level])).values()];
 
-test.each(SAMPLE_LEVELS)(
-  '$name is solved by its solution',
-  markMatchingTestsAsLong(/reads-need-a-majority/),
-  async (level) => {
-    const { evidence } = await playLevel(level, level.solution, executor);
-    expect(evidence?.length).toBe(level.goals.length);
-  },
-);
+test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
+  const { evidence } = await playLevel(level, level.solution, executor);
+  expect(evidence?.length).toBe(level.goals.length);
+});
 
 test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
   'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',

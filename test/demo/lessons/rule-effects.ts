@@ -8,7 +8,6 @@ export const RULE_EFFECTS: ReadonlyMap<string, RegExp> = new Map([
   ['elected-by-half', /^n1 stays a candidate in term 1\. It has the votes of n1 and n2, and a majority is 3/],
   ['committed-without-a-majority', /^n1 does not commit `x=1` at index 2: only 2 of 5 servers/],
   ['a-stale-read', /^n1 does not answer `get x`: no majority/],
-  ['any-log-wins', /^n2 refuses to vote for n3, .* its own last index is 3 and the candidate’s is 2/],
   ['the-longest-log-wins', /^n3 refuses to vote for n1, .* ends in term 2, and the candidate’s in term 1/],
   ['no-consistency-check', /^n1 rejects AppendEntries, .* is 2, but its entry at index 2 is of term 1/],
   ['a-command-applied-twice', /^n2 recognizes the serial number .* `deleted`/],

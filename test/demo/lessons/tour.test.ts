@@ -46,12 +46,12 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
     correctAnswer: 'Three',
     end: ['n1 leader 1', 'n1 received 2 votes'],
   },
-  'One leader per term': {
+  'Two candidates': {
     start: ['n1 candidate 1', 'n2 candidate 1', 'n3 follower 0', 'n4 follower 0', 'n5 follower 0'],
-    correctAnswer: 'No, never',
+    correctAnswer: 'No',
     end: ['n1 leader 1', 'n2 follower 1'],
   },
-  Heartbeats: {
+  'An idle cluster': {
     start: ['n1 leader 1', ...repeatForAllServers('log no-op@1')],
     correctAnswer: 'The leader keeps sending messages',
     end: [...repeatForAllServers('received heartbeat').slice(1), 'n1 leader 1'],
@@ -59,7 +59,7 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
   'Log entries': { start: repeatForAllServers('log no-op@1'), end: [`n1 ${LOG_WITH_X}`, 'n2 log no-op@1'] },
   'Committing an entry': {
     start: [`n1 ${LOG_WITH_X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
-    correctAnswer: 'When it knows that three servers store it',
+    correctAnswer: 'When it knows of three copies',
     end: [
       ...repeatForAllServers(LOG_WITH_X).slice(0, 3),
       ...repeatForAllServers('log no-op@1').slice(3),
@@ -69,15 +69,15 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
   },
   'Applying an entry': {
     start: ['n1 commit 2', 'n1 applied 2', `n2 ${LOG_WITH_X}`, 'n2 commit 1', 'n2 applied 1'],
-    correctAnswer: 'Not yet',
+    correctAnswer: 'A message from n1',
     end: ['n2 commit 2', 'n2 applied 2'],
   },
   'When the leader crashes': {
     start: ['n1 leader 1'],
-    correctAnswer: 'The heartbeats stop',
+    correctAnswer: 'Their timers elapse',
     end: ['n1 crashed', `n1 ${LOG_WITH_X}`, 'n2 leader 2'],
   },
-  'Up-to-date logs': {
+  'Who can be elected': {
     start: [
       'n1 crashed',
       ...repeatForAllServers(LOG_WITH_X).slice(0, 3),
@@ -87,12 +87,12 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
     correctAnswer: 'No',
     end: ['n2 rejected n5', 'n3 rejected n5', 'n2 leader 3'],
   },
-  'A stale leader': {
+  'Two leaders': {
     start: ['n1 leader 1', 'n2 leader 2', 'n1>n2 cut'],
     correctAnswer: 'n1',
     end: ['n1 follower 2', 'n2 leader 2'],
   },
-  'Overwriting an entry': {
+  'Two entries for one index': {
     start: [`n1 ${LOG_WITH_X} y=2@1`, 'n1 commit 2', `n2 ${LOG_WITH_X} no-op@2`, 'n2 leader 2'],
     correctAnswer: 'It is overwritten',
     end: [...repeatForAllServers(`${LOG_WITH_X} no-op@2`), 'client unknown'],

@@ -39,7 +39,7 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
 /** Removes the word `next` from a message selector, because a button and a solution may differ in it. */
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
 
-test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
+test.each(LEVELS)(
   '$title can be solved with the buttons, and a shared link reopens the solved run',
   async ({ name, solution, wrongAttempts }) => {
     const player = await openPlayer(name);

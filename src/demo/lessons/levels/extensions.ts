@@ -1,6 +1,6 @@
 /**
- * Levels on three extensions of Raft that the real store uses. The extensions improve availability, and safety does not depend on
- * them. For each extension, an earlier level shows the problem that the extension solves. See level.ts for the format.
+ * Levels on the extensions of Raft that the real store uses. The extensions improve availability, and safety does not depend on
+ * them. The first level shows a problem, and the second has the extensions that solve it. See level.ts for the format.
  */
 
 const N5_IS_ISOLATED = `run until leader n1
@@ -18,81 +18,35 @@ export const EXTENSION_LEVELS: readonly string[] = [
 # hint: A leader steps down when it sees a higher term, in a request or in a reply.
 # hint: What happens to the term of n5 while it hears no heartbeats?
 # hint: Let time run until n5 is a candidate. Then heal the network.
-# try: heal => n5 got a heartbeat before its election timeout elapsed, and simply caught up.
-# why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. No safety property is violated, but the cluster commits no writes until it has elected a leader again. The next level prevents this.
-# reference: Ongaro's thesis §9.6
+# try: heal => n5 got a heartbeat before its election timeout elapsed, and simply caught up. Reset, and heal the network later.
+# why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. That is safe, but nothing is committed until there is a leader again. Any server that misses heartbeats can do this, such as one that was removed from the cluster. The next level prevents it.
+# reference: Raft §6, thesis §9.6
 ${N5_IS_ISOLATED}
 # solution
 run until candidate
 heal
 run until follower n1`,
-  `# Pre-vote
+  `# Pre-vote and check-quorum
 # cluster: 5 nodes, seed 27, n1 n2 first
-# extensions: pre-vote
-# tools: heal
-# text: The same run with **pre-vote**: before a server begins a new term, it asks whether the others would vote for it. n5 has been isolated for two seconds, and has timed out several times. Look at its term, and bring it back.
-# question: Will n1 have to step down this time?
-# answer: Yes
-# answer: No (right)
-# goal: equal
-# goal: leader n1
-# hint: No majority has granted the PreVote of n5, so it is still in term 1.
-# hint: Heal the network, and let time run.
-# why: A PreVote changes no term and no vote. n5 never got a majority for one, so it stayed in term 1. It returned as a follower and caught up, and n1 led without interruption.
-# reference: Ongaro's thesis §9.6
+# extensions: pre-vote, check-quorum, stickiness
+# tools: heal, cut n1>n2, isolate
+# text: The same run, two seconds later, with three extensions. **Pre-vote**: a server asks for support before it begins a term. **Leader stickiness**: a server that hears from a leader supports no candidate. **Check-quorum**: a leader counts who responds. Try the last level’s move, then find a way to make n1 step down.
+# question: At least how many followers must lose touch with n1 before it steps down?
+# answer: One
+# answer: Two
+# answer: Three (right)
+# answer: Four
+# goal: follower n1
+# hint: No majority has granted a PreVote of n5, so it is still in term 1. Its return shows n1 no higher term.
+# hint: n1 leads as long as a majority responds to its heartbeats, counting itself.
+# hint: Isolate n1, and let time run.
+# try: heal => n5 is back, and n1 still leads: without a majority for its PreVote, n5 never left term 1. Take the majority away from n1 instead.
+# try: cut n1>n2 => n2 misses its heartbeats, but n3 and n4 still hear from n1, and refuse its PreVote. With them, n1 still has a majority. Take it away.
+# why: n1 stays the leader until three of its four followers are out of touch, which costs it its majority. Then check-quorum makes it step down after an election timeout, so that its clients can look elsewhere. Fewer servers cannot depose it: the others refuse their PreVote, so no term rises.
+# reference: Ongaro's thesis §9.6, thesis §4.2.3, thesis §6.2
 ${N5_IS_ISOLATED}
 run 2s
 # solution
-heal
-run until equal`,
-  `# Check-quorum
-# cluster: 5 nodes, seed 27, n1 n2 first
-# extensions: check-quorum
-# tools: isolate
-# text: In "Two leaders, two terms", a stale leader never stepped down, and its clients would have waited in vain. With **check-quorum**, a leader watches whether a majority still responds. Make n1 step down, although it never sees a higher term.
-# goal: follower n1
-# hint: n1 counts the servers that respond to its heartbeats, and itself.
-# hint: As in "Two leaders, two terms", isolate n1, and let time run.
-# try: isolate n5 => Three followers still respond. With n1, they are a majority.
-# why: No majority responded for an election timeout, so n1 stepped down, still in term 1. Its clients can now look for another leader instead of waiting. This helps availability only: a paused leader cannot step down, so reads still need a majority.
-# reference: Ongaro's thesis §6.2
-run until leader n1
-run 100ms
-# solution
 isolate n1
 run until follower n1`,
-  `# One broken link
-# cluster: 5 nodes, seed 27, n1 n2 first
-# tools: cut n1>n2
-# text: No extension is on. n1 is a healthy leader, and all five logs are equal. Make n2 the leader by cutting a single link, in one direction.
-# goal: leader n2
-# hint: n2 must miss its heartbeats, and still reach a majority.
-# hint: Cut the link from n1 to n2, and let time run.
-# try: cut n2>n1 => n1 misses the replies of n2, but n2 still gets its heartbeats.
-# why: The others voted for n2, although they had just heard from a working leader. A server that was removed from the cluster gets no heartbeats either, and can depose one leader after another in this way. The next level prevents this.
-# reference: Raft §6
-run until leader n1
-run 100ms
-# solution
-cut n1>n2
-run until leader n2`,
-  `# Leader stickiness
-# cluster: 5 nodes, seed 27, n1 n2 first
-# extensions: stickiness
-# tools: cut n1>n2
-# text: The same run with **leader stickiness**: a server ignores a RequestVote that arrives within the minimum election timeout of hearing from a leader. Cut the same link, and let n2 try two elections.
-# question: Will n3 adopt the higher term of n2?
-# answer: Yes
-# answer: No (right)
-# goal: n2 in term 3
-# goal: leader n1 in term 1
-# hint: n2 must miss its heartbeats, while the others still get theirs.
-# hint: Cut the link from n1 to n2, and let time run.
-# why: The others neither voted for n2 nor adopted its term. If n1 really fails, they vote as usual, since no election begins before the minimum timeout. But n2 would still depose n1 with its reply to a heartbeat, once the link heals. So the real store combines this with pre-vote and check-quorum.
-# reference: Raft §6, thesis §4.2.3
-run until leader n1
-run 100ms
-# solution
-cut n1>n2
-run until n2 in term 3`,
 ];

@@ -38,9 +38,9 @@ run until two leaders`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash
 # text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 4 without a leader.
-# question: How many of the five servers must crash?
-# answer: Two
-# answer: Three (right)
+# question: How many crashes could a cluster of six servers tolerate?
+# answer: Two (right)
+# answer: Three
 # answer: Four
 # goal: no leader
 # goal: term 4
@@ -49,7 +49,7 @@ run until two leaders`,
 # hint: Crash n1 and two other servers, and let time run.
 # try: crash n1; crash n2 => The other three are still a majority, and elect a leader.
 # try: crash n3; crash n4; crash n5 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
-# why: The last two servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the other three might have a leader of their own. Without a majority, Raft stays safe but is **unavailable**.
+# why: The remaining servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
 # reference: Raft §5.2
 run until leader n1
 run 100ms

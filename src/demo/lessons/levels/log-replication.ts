@@ -97,22 +97,4 @@ heal
 run until copies 5
 timeout n5
 run until leader n5`,
-  `# Reads need a majority
-# cluster: 5 nodes, seed 27, n1 n2 first
-# tools: isolate, heal, get
-# text: \`x=1\` is committed, and all five servers have applied it. A read adds nothing to the log. Still, make the leader n1 fail to serve a read of \`x\`.
-# goal: refused
-# hint: When can n1 no longer be sure that its value is the latest?
-# hint: Another leader might have been elected without n1 knowing.
-# hint: Isolate n1, read from it, and let time run until the client gives up.
-# try: get x via n1 => n1 exchanged heartbeats with a majority, which proved that it still led. Then it returned 1.
-# why: The others might have elected a leader and committed \`x=2\`. Returning 1 would then violate **linearizability**: a read must see every write that completed before it began. So a leader exchanges heartbeats with a majority before it responds to a read.
-# reference: Raft §8
-run until leader n1
-set x 1 via n1
-run 100ms
-# solution
-isolate n1
-get x via n1
-run until refused`,
 ];

@@ -5,7 +5,7 @@ export const MAJORITY_LEVELS: readonly string[] = [
 # broken: half-is-a-majority
 # tools: partition, isolate, timeout, crash, heal
 # text: In the next four chapters, each level switches off one rule of Raft. These four servers have no leader yet. A candidate needs votes from a majority, which is three. **In this level, half is enough.** Get two leaders elected in the same term.
-# question: With the rule on, the network splits four servers into two pairs. How many leaders can they elect?
+# question: How many servers must vote twice in that term?
 # answer: None (right)
 # answer: One
 # answer: Two

@@ -86,9 +86,10 @@ run 2s`,
 # no-op: off
 # tools: crash, restart, set, timeout, release
 # text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the figure, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
-# question: An entry is stored on a majority of the servers. Can a later leader still overwrite it?
-# answer: No, never
-# answer: Yes, if it reached the majority only in a later term (right)
+# question: What makes the log of a candidate without \`x=7\` good enough for a voter that has it?
+# answer: A higher \`currentTerm\`
+# answer: A higher \`lastLogIndex\`
+# answer: A higher \`lastLogTerm\` (right)
 # goal: violated Leader Completeness
 # hint: (b) Crash n1. n2 to n4 have slow clocks, so n5 times out, and wins term 3 with the votes of n3, n4 and itself. Send it a write, for index 2.
 # hint: (c) Crash n5 and restart n1. n1 loses term 3, in which n3 and n4 voted for n5. It wins term 4, and replicates \`x=7\`. Do not write in term 4.

@@ -1,37 +1,14 @@
 /** Levels in which servers compare their logs in the wrong way. See level.ts for the format. */
 export const UP_TO_DATE_LEVELS: readonly string[] = [
-  `# Any log wins
-# cluster: 3 nodes, n1 n3 first
-# broken: any-log-wins
-# tools: crash, restart, isolate, heal, set, timeout
-# text: RequestVote carries the index and term of the candidate’s last entry. A voter refuses if its own log is more up-to-date: this is the election restriction. **In this level, voters ignore the candidate’s log.** Get a leader elected that lacks a committed entry.
-# goal: violated Leader Completeness
-# hint: You need a candidate that has missed a committed entry.
-# hint: n3 has to start an election before a leader brings its log up to date.
-# hint: Isolate n3 and write. After the response, crash n1 and heal the network.
-# try: set x 2 via n1; run until ok; crash n1 => The new leader has \`x=2\`, because it received the entry like everyone else. Keep the entry away from it.
-# try: isolate n3; set x 2 via n1; run until ok; heal => n1 still leads, and sends n3 the entry that it missed. n3 has to win an election before that.
-# near-miss: n1 committed 3; n3 lacks entry 3 of term 1 => The entry at index 3 is committed, and n3 lacks it. Now n3 has to win an election, with the vote of n2.
-# why: n2 had the committed entry, and still voted for a candidate without it. Entries flow only from leaders to followers, so a leader cannot fetch an entry that it lacks, and overwrites that entry instead.
-# reference: Raft §5.4.1: a voter denies its vote if its own log is more up-to-date than the candidate’s
-run until leader n1
-set x 1 via n1
-run 100ms
-# solution
-isolate n3
-set x 2 via n1
-run until ok
-crash n1
-heal
-run 2s`,
   `# The longest log wins
 # cluster: 3 nodes, n1 n2 first
 # broken: longest-log-wins
 # tools: crash, restart, isolate, heal, set, timeout
 # text: n1 led term 1, was isolated, appended three entries that it could not commit, and crashed. Now n2 leads term 2 and has committed \`y=1\`. n3’s clock is slow. **In this level, voters compare only the lengths of logs.** Get a leader elected that lacks a committed entry.
-# question: Which log is more up-to-date by the rule of the paper?
-# answer: The log of n1, because it is longer
-# answer: The log of n2, because its last entry has a later term (right)
+# question: These are the terms of the entries in three logs. With the rule on, which log is the most up-to-date?
+# answer: \`1 2 2 2\`
+# answer: \`1 3 3\` (right)
+# answer: \`1 3\`
 # goal: violated Leader Completeness
 # hint: Which server has the longest log, and which committed entries does it lack?
 # hint: As long as n2 leads, it repairs the log of any server that comes back.
