@@ -1,5 +1,5 @@
 /** The picture of the cluster: servers, links, election timers, and the messages on their way. */
-import type { ReactNode, SVGProps } from 'react';
+import { type ReactNode, type SVGProps, useMemo } from 'react';
 import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { Client } from './client.tsx';
 import {
@@ -40,6 +40,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone());
+  const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
   const labelAreas = [
     ...frame.servers.map((server) => layOutLabel(server, ring).area),
@@ -60,7 +61,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
         {frame.servers.map((server) => (
           <Server
             key={server.id}
-            {...{ server, ring, selection, onSelect }}
+            {...{ server, ring, fullArcMs, selection, onSelect }}
             nowMs={prefersReducedMotion ? frame.atMs : nowMs}
           />
         ))}
@@ -72,6 +73,15 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
       <Legend frame={frame} />
     </>
   );
+}
+
+/** Returns the time that a full circle stands for. All election timers share this scale, so the shortest arc ends first. */
+function findLongestTimeoutMs(trace: Trace): number {
+  let longestMs = 0;
+  for (const { servers } of trace)
+    for (const { electionTimer: timer } of servers)
+      if (timer !== undefined) longestMs = Math.max(longestMs, timer.deadlineMs - timer.startMs);
+  return longestMs;
 }
 
 type SelectionProps = Pick<ClusterProps, 'selection' | 'onSelect'>;
@@ -163,14 +173,13 @@ function layOutLabel(server: ServerState, ring: Ring): { roleText: string; notes
   return { roleText, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
 }
 
-function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
-  const { server, ring, nowMs } = props;
+function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number; fullArcMs: number }): ReactNode {
+  const { server, ring, nowMs, fullArcMs } = props;
   const { id, status, currentTerm, electionTimer: timer } = server;
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const { roleText, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
-  const timeLeftFraction =
-    timer && status === 'running' ? (timer.deadlineMs - nowMs) / (timer.deadlineMs - timer.startMs) : 0;
+  const timeLeftFraction = timer && status === 'running' ? (timer.deadlineMs - nowMs) / fullArcMs : 0;
   return (
     <PositionedGroup
       point={[x, y]}
@@ -259,7 +268,7 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
           <InlineSvg>
             <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
           </InlineSvg>
-          election timeout
+          time until election timeout
         </span>
       )}
     </div>
