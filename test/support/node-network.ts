@@ -90,7 +90,7 @@ export class TestHost {
 
   /** All key-values of the running node as one string, for comparing stores. */
   get keyValueText(): string {
-    return this.#sim.keyValueDump;
+    return this.#sim.dumpKeyValues();
   }
 
   takeEvents(): readonly NodeEvent[] {

@@ -26,7 +26,7 @@ export interface LogsProps {
 export function Logs(props: LogsProps): ReactNode {
   const { trace, frameIndex, selection, onSelect, isInitiallyExpanded = false } = props;
   const [isExpanded, setExpanded] = useState(isInitiallyExpanded);
-  const capacity = useIsPhone() ? 6 : 7;
+  const capacity = useIsPhone() ? 5 : 6;
   const frame = trace[frameIndex];
   // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency needed.
   const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
@@ -46,13 +46,16 @@ export function Logs(props: LogsProps): ReactNode {
         ({ server }, i) => server !== removedEntries[i - 1]?.server || i === removedEntries.length - 1,
       );
   const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
+  const hasStateMachines = servers.some(({ stateMachine }) => stateMachine !== undefined);
   const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? 'rows-small' : '';
   return (
     <>
       <h2 className="logs-title">
         Logs
         <small>
-          number: term &ensp; filled: committed &ensp; <i className="bar" /> commitIndex
+          filled: this server knows that the entry is committed
+          <br />
+          number: term &ensp; <i className="bar" /> commitIndex
         </small>
       </h2>
       <div className="logs-scroll">
@@ -60,12 +63,12 @@ export function Logs(props: LogsProps): ReactNode {
           className={`logs ${sizeClass} ${columns.length > 3 ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
-          <Heading columns={columns} onUnfold={() => setExpanded(true)} />
+          <Heading {...{ columns, hasStateMachines }} onExpand={() => setExpanded(true)} />
           <tbody>
             {servers.map((server) => (
               <Row
                 key={server.id}
-                {...{ server, columns, leader, onSelect }}
+                {...{ server, columns, leader, hasStateMachines, onSelect }}
                 isSelected={server === selectedServer}
                 removedEntries={removedEntries.filter((entry) => entry.server === server.id)}
                 incomingEntries={selectedMessage?.to === server.id ? selectedMessage.entries : []}
@@ -85,7 +88,8 @@ export function Logs(props: LogsProps): ReactNode {
   );
 }
 
-function Heading({ columns, onUnfold: onExpand }: { columns: readonly Column[]; onUnfold: () => void }): ReactNode {
+function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines'> & { onExpand: () => void }): ReactNode {
+  const { columns, hasStateMachines, onExpand } = props;
   return (
     <thead>
       <tr>
@@ -101,6 +105,7 @@ function Heading({ columns, onUnfold: onExpand }: { columns: readonly Column[]; 
             )}
           </th>
         ))}
+        {hasStateMachines && <th className="state-machine">state machine</th>}
         {['next', 'match'].map((word) => (
           <th key={word} className="leader-progress">
             {word}
@@ -120,13 +125,14 @@ interface RowProps {
   readonly removedEntries: readonly RemovedEntry[];
   /** The entries of the selected message, if it is on its way to this server. */
   readonly incomingEntries: readonly LogEntry[];
+  readonly hasStateMachines: boolean;
   readonly isSelected: boolean;
   readonly onSelect: LogsProps['onSelect'];
 }
 
 function Row(props: RowProps): ReactNode {
   const { server, columns, leader, isSelected, onSelect } = props;
-  const { id, status, commitIndex, snapshot } = server;
+  const { id, status, commitIndex, snapshot, stateMachine } = server;
   const badge = chooseBadge(server);
   const compactedIndex = findCompactedIndex(server);
   const compactedCount = columns.filter(({ last }) => last <= compactedIndex).length;
@@ -158,6 +164,11 @@ function Row(props: RowProps): ReactNode {
           <Cell {...props} column={column} />
         </td>
       ))}
+      {props.hasStateMachines && (
+        <td className="state-machine" title={stateMachine}>
+          <div>{stateMachine === '' ? <i>empty</i> : (stateMachine ?? <i>lost</i>)}</div>
+        </td>
+      )}
       {[progress?.nextIndex, progress?.matchIndex].map((value, i) => (
         <td key={i} className={value === undefined ? 'leader-progress muted' : 'leader-progress'}>
           {value ?? '–'}
@@ -173,7 +184,7 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
   if (column.isCollapsed) return entry && <div className="folded">⋯</div>;
   const removedEntry = removedEntries.find((each) => each.index === index);
   const outlineClass = incomingEntries.some((each) => each.index === index) ? 'arriving' : '';
-  const isCommitted = index <= server.commitIndex;
+  const isCommitted = index <= server.commitIndex && server.status !== 'crashed';
   if (entry === undefined && removedEntry === undefined)
     return <div className={`cell ${outlineClass}`}>{outlineClass && <span>in flight</span>}</div>;
   return (

@@ -63,11 +63,19 @@ export class SimNode {
     return this.#node;
   }
 
-  /** All keys and values of the running node as one string, for comparing stores. */
-  get keyValueDump(): string {
-    const { engine } = defined(this.#store, 'store');
-    const versions = [...engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)];
-    return versions.map(({ key, value }) => `${key}=${value}`).join(' ');
+  /** Whether the node can be read without touching its disk. Reading the disk could trigger a fault, and so change the run. */
+  get isStoreInMemory(): boolean {
+    return this.#lastStart?.settings.storage.kind === 'memory';
+  }
+
+  /** Returns the keys and values of the running node as one string. A `…` stands for all keys after the first `keysMax`. */
+  dumpKeyValues(keysMax: number = Infinity): string {
+    const pairs: string[] = [];
+    for (const { key, value } of defined(this.#store, 'store').engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)) {
+      if (pairs.length === keysMax) return `${pairs.join(' ')} …`;
+      pairs.push(`${key}=${value}`);
+    }
+    return pairs.join(' ');
   }
 
   /**

@@ -17,6 +17,7 @@ interface CachedState {
   readonly lastObservation: ScheduledNode['observation'];
 }
 
+const STATE_MACHINE_KEYS_MAX = 8;
 const EMPTY_RAFT_STATE = {
   role: 'follower',
   currentTerm: 0,
@@ -101,6 +102,7 @@ export class ServerTracer {
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
       trustsLeaderUntilMs: leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
       lostLog: observation.lostLog,
+      stateMachine: simNode.isStoreInMemory ? simNode.dumpKeyValues(STATE_MACHINE_KEYS_MAX) : undefined,
     };
   }
 }

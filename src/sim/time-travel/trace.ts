@@ -35,6 +35,11 @@ export interface ServerState {
   readonly log: readonly LogEntry[];
   readonly commitIndex: number;
   readonly lastApplied: number;
+  /**
+   * The first keys of the state machine with their values, such as `x=1 y=2`. It is undefined if the state machine cannot be
+   * observed, as in the lab or after a crash.
+   */
+  readonly stateMachine?: string | undefined;
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {
     readonly id: number;
