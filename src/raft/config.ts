@@ -80,6 +80,11 @@ export interface RaftConfig {
    * membership changes then wait until the leader has committed the first command of its term.
    */
   readonly noop: boolean;
+  /**
+   * A restarted node begins with the commit index that it has saved. Lessons switch this off, because `commitIndex` is volatile in
+   * Figure 2. The node then knows only that its snapshot is committed.
+   */
+  readonly restoresCommit: boolean;
 }
 
 /** The settings with which a node holds elections as in Figure 2 of the paper. */
@@ -108,6 +113,7 @@ export const RAFT_CONFIG: RaftConfig = {
   checkQuorum: true,
   stickiness: true,
   noop: true,
+  restoresCommit: true,
 };
 
 /**

@@ -24,7 +24,7 @@ export const GLOSSARY: readonly {
       'Of two logs, the one whose last entry has the later term is more up-to-date. With equal last terms, the longer one is (§5.4.1).',
   },
   'Log replication': {
-    'state machine': 'The program that executes the commands of the log in order; here a key-value store (§2).',
+    'state machine': 'The program that executes the commands of the log in order; here a key-value store (§2). A restarted server rebuilds it from its snapshot and its log.',
     log: 'The sequence of entries that a server stores. The log of a follower may lack entries, even committed ones, or have uncommitted ones that the leader lacks (§5.3).',
     entry: 'A command, with the term in which a leader received it (§5.3).',
     index: 'The position of an entry in the log, from 1.',
@@ -46,8 +46,8 @@ export const GLOSSARY: readonly {
   'Server state (Figure 2)': {
     currentTerm: 'The latest term that the server has seen. It is kept on stable storage, like the log.',
     votedFor: 'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
-    commitIndex: 'The highest index that the server knows to be committed.',
-    lastApplied: 'The highest index that the server has applied.',
+    commitIndex: 'The highest index that the server knows to be committed. Its entries up to there are drawn filled; a later one may be committed without its knowing. It is volatile, and is learned again after a restart.',
+    lastApplied: 'The highest index that the server has applied. It is volatile, like the state machine.',
     nextIndex:
       'On a leader, for each follower: the index of the next entry to send. It begins just after the last entry of the leader.',
     matchIndex: 'On a leader, for each follower: the highest index known to be replicated there. It begins at 0.',
@@ -84,8 +84,10 @@ export const GLOSSARY: readonly {
       'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that have passed a consistency check by the same leader.',
     'faster log repair':
       'A rejection says where the logs may agree, so that the leader can lower `nextIndex` by more than one (end of §5.3).',
+    forwarding:
+      'In the paper, a follower rejects a client and redirects it to the leader (§5.1, §8). Our followers forward a write to the leader. They answer a read themselves, after asking the leader for its `commitIndex` (thesis §6.4).',
     'saved commitIndex':
-      'Figure 2 resets `commitIndex` to 0 at a restart. Our servers save it along with other writes, and restart from the saved value, which may be out of date.',
+      'In the tour, the levels and free play, `commitIndex` restarts at 0 or at the end of the snapshot. The real store, and a run shared from its dashboard, restart from a saved value.',
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },

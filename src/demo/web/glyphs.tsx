@@ -84,7 +84,7 @@ export function PositionedGroup(props: SVGProps<SVGGElement> & { point: Point; t
   return <g transform={`translate(${point[0]} ${point[1]})`} style={createTermStyle(term)} {...rest} />;
 }
 
-/** A log entry in an SVG picture: its term and its command. It is filled once it is committed. */
+/** A log entry in an SVG picture: its term and its command. It is filled if its server knows that it is committed. */
 export function EntryBox(props: {
   point: Point;
   term: number;

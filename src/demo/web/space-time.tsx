@@ -103,6 +103,7 @@ function SymbolLegend({ arrows, laneEvents }: DiagramGeometry): ReactNode {
     if (message.kind === 'request') symbols.set(message.rpc, <SmallGlyph {...message} at={[0, 0]} />);
   symbols.set('reply', <path d="M-10 0H10" className="line reply" />);
   symbols.set('new entry', <Box width={20} height={14} rx={4} className="chip" />);
+  symbols.set('known there as committed', <Box width={20} height={14} rx={4} fill="var(--c)" />);
   if (laneEvents.some(({ cutPeers }) => cutPeers !== undefined))
     symbols.set('cut links', <path d="M-10 0H10" className="line cut" />);
   return Array.from(symbols, ([name, symbol]) => (

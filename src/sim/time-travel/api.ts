@@ -79,7 +79,10 @@ export interface RunSetup {
    * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
    */
   readonly timeoutOrder: readonly number[];
-  /** The extensions that are switched on. Without any, the nodes follow the Raft paper. Default: all, as in the real store. */
+  /**
+   * If this is given, the nodes follow the Raft paper apart from the listed extensions, and restart without their commit index.
+   * By default they behave as in the real store.
+   */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
   readonly mutantName?: string;

@@ -151,6 +151,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
         quiesceAfterMs,
         leaseReads: settings.leaseReads === true,
         noop: settings.omitsNoop !== true,
+        restoresCommit: settings.extensions === undefined,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),
         stickiness: extensions.includes('stickiness'),
