@@ -35,30 +35,52 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
   return undecidedTallies.some(({ term }, i) => term === undecidedTallies[i - 1]?.term) ? undecidedTallies : [];
 }
 
+/** A group of voters of which a majority must agree, and those of them that do. */
+interface Count {
+  /** The name is empty unless there are two groups. */
+  readonly name: string;
+  readonly voters: readonly number[];
+  readonly agreeing: readonly number[];
+  readonly majority: number;
+}
+
 /**
- * Draws a table with one row for each candidate and one cell for each voting member. A vertical line marks how many votes make a
- * majority.
+ * Counts servers as a candidate or a leader does: by its own configuration, without learners, and separately for C-old and C-new
+ * during joint consensus (§6).
+ */
+export function countAgreement(servers: readonly ServerState[], counterId: number, ids: readonly number[]): readonly Count[] {
+  const groups = servers.find(({ id }) => id === counterId)?.voterGroups ?? [servers.map(({ id }) => id)];
+  return groups.map((voters, i) => ({
+    name: groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new',
+    voters,
+    agreeing: ids.filter((id) => voters.includes(id)),
+    majority: Math.floor(voters.length / 2) + 1,
+  }));
+}
+
+/**
+ * Draws a table with one row for each candidate, or two during joint consensus, and one cell for each voter. A vertical line marks
+ * how many votes make a majority.
  */
 export function Votes(props: { tallies: readonly Tally[]; servers: readonly ServerState[] }): ReactNode {
-  const { tallies, servers } = props;
-  const votingMembers = servers.filter(({ membership }) => membership !== 'learner' && membership !== 'none');
-  const majority = Math.floor(votingMembers.length / 2) + 1;
-  // Joint consensus needs two majorities (§6), which one line cannot show.
-  if (votingMembers.some(({ membership }) => membership !== 'voter')) return undefined;
+  const rows = props.tallies.flatMap(({ term, candidate, voters }) =>
+    countAgreement(props.servers, candidate, [...voters]).map((count) => ({ term, candidate, count })),
+  );
+  const majorities = new Set(rows.map(({ count }) => `${count.majority} of ${count.voters.length}`));
   return (
     <>
       <h2>
-        Votes <small>{`who has voted for each candidate · majority: ${majority} of ${votingMembers.length}`}</small>
+        Votes <small>{`who has voted for each candidate · majority: ${[...majorities].join(', ')}`}</small>
       </h2>
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>
-          {tallies.map(({ term, candidate, voters }, row) => (
-            <tr key={`${term}/${candidate}`} style={createTermStyle(term)}>
-              <td>{term !== tallies[row - 1]?.term && <Term term={term} />}</td>
-              <th scope="row">{`n${candidate}`}</th>
-              {votingMembers.map((_, column) => (
+          {rows.map(({ term, candidate, count: { name, voters, agreeing, majority } }, row) => (
+            <tr key={row} style={createTermStyle(term)}>
+              <td>{term !== rows[row - 1]?.term && <Term term={term} />}</td>
+              <th scope="row">{`n${candidate} ${name}`.trim()}</th>
+              {voters.map((_, column) => (
                 <td key={column} className={column === majority - 1 ? 'majority' : undefined}>
-                  <div>{column < voters.size && `n${[...voters][column]}`}</div>
+                  <div>{column < agreeing.length && `n${agreeing[column]}`}</div>
                 </td>
               ))}
             </tr>

@@ -1,6 +1,7 @@
 /** Reads the state of each server of a traced run. A state or log that has not changed keeps its object identity. */
 import type { Node } from '../../node/node.ts';
 import { type Config, listMembers, getMemberRole } from '../../raft/membership.ts';
+import { RULES } from '../../raft/rules.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -110,9 +111,10 @@ export class ServerTracer {
 function convertRaftState({
   raft,
   base,
-}: ReturnType<Node['getInvariantState']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE> {
+}: ReturnType<Node['getInvariantState']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE | 'voterGroups'> {
   return {
     role: raft.role,
+    voterGroups: RULES.quorums(raft.config),
     currentTerm: raft.term,
     votedFor: raft.vote === 0 ? undefined : raft.vote,
     votes: raft.votes,

@@ -25,6 +25,11 @@ export interface ServerState {
    * During joint consensus (§6), a `joining` server is a voter only in C-new, and a `leaving` server is a voter only in C-old.
    */
   readonly membership: 'voter' | 'learner' | 'joining' | 'leaving' | 'none';
+  /**
+   * The voters of the newest configuration in this server's log. During joint consensus there are two groups, C-old and C-new.
+   * It is undefined in the lab, where all servers vote.
+   */
+  readonly voterGroups?: readonly (readonly number[])[];
   readonly currentTerm: number;
   readonly votedFor: number | undefined;
   /** The servers whose votes a candidate has received, including its own. */
