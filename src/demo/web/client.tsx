@@ -1,6 +1,7 @@
 /** The client in the corner of the cluster picture: its latest request, and the outcome of that request. */
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
+import { isSentForClient } from '../../sim/time-travel/trace-messages.ts';
 import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
 import { PositionedGroup, Box } from './glyphs.tsx';
 
@@ -33,6 +34,14 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
       </text>
     </PositionedGroup>
   );
+}
+
+/** Says how the servers differ from the paper if a follower has turned to the leader since the latest request up to `frame`. */
+export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
+  const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
+  const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));
+  const message = frames.slice(requestIndex).flatMap(({ sent }) => sent).find(isSentForClient);
+  return message && `n${message.from} is not the leader. ${message.note}`;
 }
 
 function shorten(text: string): string {

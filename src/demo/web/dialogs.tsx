@@ -6,7 +6,7 @@ import { LEVELS } from '../lessons/levels.ts';
 import { describeProperty, describeRule } from '../lessons/rules.ts';
 import { Icon } from './glyphs.tsx';
 import type { Player, PlayerView } from './player.ts';
-import { Paragraphs } from './prose.tsx';
+import { PaperReference, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 
 export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';
@@ -66,7 +66,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
       aria-label={title}
       onClose={() => props.onDialogChange(undefined)}
       onClick={({ target, currentTarget }) => {
-        if (target === currentTarget || (target instanceof Element && target.closest('a, .close') !== null))
+        if (target === currentTarget || (target instanceof Element && target.closest('a:not(.citation), .close') !== null))
           currentTarget.close();
       }}
     >
@@ -77,6 +77,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
         </button>
       </div>
       <div className="dialog-body">
+        {name === 'glossary' && <PaperReference />}
         <Content {...props} />
       </div>
     </dialog>

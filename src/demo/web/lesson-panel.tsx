@@ -6,10 +6,11 @@ import { actsOnCluster, isLevel, type Level, countSolutionActions } from '../les
 import { LEVELS } from '../lessons/levels.ts';
 import type { DiagramContent } from '../lessons/diagram-content.ts';
 import { TOUR } from '../lessons/tour.ts';
+import { findForwardingNote } from './client.tsx';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 import { PAUSED_NOTICE } from './player.ts';
-import { formatText, Paragraphs } from './prose.tsx';
+import { formatText, PaperReference, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { DiagramSteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
@@ -18,6 +19,7 @@ import { Toolbox } from './toolbox.tsx';
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { view, scene, diagram, solvedLevels } = props;
   const { isSolved, notice, lastOutcome, hintCount } = view;
+  const forwardingNote = findForwardingNote(view.trace, props.frame);
   const isDiagramShown = diagram !== undefined;
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -37,7 +39,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
-        <p className="eyebrow">{describeScene(scene, diagram)}</p>
+        <p className="eyebrow">{formatText(describeScene(scene, diagram))}</p>
         <h1>{diagram?.title ?? lesson.title}</h1>
       </hgroup>
       <div key={String(isDiagramShown)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
@@ -51,8 +53,9 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {!isDiagramShown && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
-          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, lastOutcome]} />}
+          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, lastOutcome, forwardingNote]} />}
         </div>
+        {(kind === 'opening' || lesson === TOUR[0]) && !isDiagramShown && <PaperReference />}
         {kind === 'opening' && !isDiagramShown && <Chapters {...props} />}
       </div>
       {hasTools && <Toolbox {...props} />}

@@ -2,9 +2,24 @@
 import type { ReactNode } from 'react';
 import { createTermStyle } from './glyphs.tsx';
 
-const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b)/;
+const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+)/;
+const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
+const THESIS = { href: 'https://github.com/ongardie/dissertation', title: 'Consensus: Bridging Theory and Practice' };
+const CITATION = { className: 'citation', target: '_blank', rel: 'noreferrer' };
 
-/** Renders a text inline. It formats `code` and **bold**, and shows a phrase such as "term 3" in the colour of that Raft term. */
+/** Names the paper that the page cites. */
+export function PaperReference(): ReactNode {
+  return (
+    <small>
+      Sections (§) and figures are those of the Raft paper: Ongaro and Ousterhout, <a {...CITATION} href={PAPER.href}>{PAPER.title}</a> (extended version, 2014).
+    </small>
+  );
+}
+
+/**
+ * Renders a text inline. It formats `code` and **bold**, shows a phrase such as "term 3" in the colour of that Raft term, and links
+ * a citation such as "§5.2" to its source.
+ */
 export function Prose({ text }: { readonly text: string }): ReactNode {
   return formatText(text);
 }
@@ -15,6 +30,8 @@ export function formatText(text: string): ReactNode {
     if (i % 2 === 0) return part;
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
+    if (/§|^Figure/.test(part))
+      return <a key={i} {...CITATION} {...(part.startsWith('thesis') ? THESIS : PAPER)}>{part}</a>;
     return (
       <span key={i} className="term" style={createTermStyle(Number(part.slice('term '.length)))}>
         {part}

@@ -29,7 +29,7 @@ const NOTES = {
   match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
   hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader can skip a whole term of conflicting entries (§5.3).',
   readIndex:
-    'Not in the paper: before a follower serves a read, it asks the leader for the log index that it must have applied (thesis §6.4).',
+    'In the paper a follower redirects the client to the leader (§8). Here it answers a read itself, after asking the leader which index it must have applied (thesis §6.4).',
   forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
   snapshotProbe: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
   snapshotReply: 'In Figure 13 the reply has only the term. Here it also reports the progress of the transfer.',
@@ -38,6 +38,11 @@ const NOTES = {
   lossNotice:
     'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not campaign until it has them again.',
 } as const;
+
+/** Whether a follower sends this message to the leader instead of redirecting a client. */
+export function isSentForClient({ kind, note }: Message): boolean {
+  return kind === 'request' && (note === NOTES.forward || note === NOTES.readIndex);
+}
 
 /** Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the paper. */
 export function describeEntry(entry: Entry): LogEntry {
