@@ -24,7 +24,8 @@ export const GLOSSARY: readonly {
       'Of two logs, the one whose last entry has the later term is more up-to-date. With equal last terms, the longer one is (§5.4.1).',
   },
   'Log replication': {
-    'state machine': 'The program that executes the commands of the log in order; here a key-value store (§2). A restarted server rebuilds it from its snapshot and its log.',
+    'state machine':
+      'The program that executes the commands of the log in order; here a key-value store (§2). A restarted server rebuilds it from its snapshot and its log.',
     log: 'The sequence of entries that a server stores. The log of a follower may lack entries, even committed ones, or have uncommitted ones that the leader lacks (§5.3).',
     entry: 'A command, with the term in which a leader received it (§5.3).',
     index: 'The position of an entry in the log, from 1.',
@@ -46,7 +47,8 @@ export const GLOSSARY: readonly {
   'Server state (Figure 2)': {
     currentTerm: 'The latest term that the server has seen. It is kept on stable storage, like the log.',
     votedFor: 'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
-    commitIndex: 'The highest index that the server knows to be committed. Its entries up to there are drawn filled; a later one may be committed without its knowing. It is volatile, and is learned again after a restart.',
+    commitIndex:
+      'The highest index that the server knows to be committed. Its entries up to there are drawn filled; a later one may be committed without its knowing. It is volatile, and is learned again after a restart.',
     lastApplied: 'The highest index that the server has applied. It is volatile, like the state machine.',
     nextIndex:
       'On a leader, for each follower: the index of the next entry to send. It begins just after the last entry of the leader.',

@@ -173,7 +173,9 @@ function layOutLabel(server: ServerState, ring: Ring): { roleText: string; notes
   return { roleText, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
 }
 
-function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number; fullArcMs: number }): ReactNode {
+function Server(
+  props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number; fullArcMs: number },
+): ReactNode {
   const { server, ring, nowMs, fullArcMs } = props;
   const { id, status, currentTerm, electionTimer: timer } = server;
   const [x, y] = ring.centers.get(id) ?? [0, 0];

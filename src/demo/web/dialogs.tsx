@@ -66,7 +66,10 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
       aria-label={title}
       onClose={() => props.onDialogChange(undefined)}
       onClick={({ target, currentTarget }) => {
-        if (target === currentTarget || (target instanceof Element && target.closest('a:not(.citation), .close') !== null))
+        if (
+          target === currentTarget ||
+          (target instanceof Element && target.closest('a:not(.citation), .close') !== null)
+        )
           currentTarget.close();
       }}
     >

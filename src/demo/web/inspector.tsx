@@ -112,8 +112,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const replicas = [id, ...progress.filter(({ matchIndex }) => matchIndex >= index).map((each) => each.id)];
-  const termNote = term < server.currentTerm ? ' An entry of an earlier term is not committed by counting (§5.4.2).' : '';
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${formatServers(replicas)}: ${describeAgreement(frame, id, replicas)}${termNote}`;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${formatServers(replicas)}: ${describeAgreement(frame, id, replicas)} It cannot be marked as committed yet.`;
 }
 
 /** Compares the servers that have granted a vote or stored an entry with each majority that is needed. */

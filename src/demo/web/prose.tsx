@@ -11,7 +11,11 @@ const CITATION = { className: 'citation', target: '_blank', rel: 'noreferrer' };
 export function PaperReference(): ReactNode {
   return (
     <small>
-      Sections (§) and figures are those of the Raft paper: Ongaro and Ousterhout, <a {...CITATION} href={PAPER.href}>{PAPER.title}</a> (extended version, 2014).
+      Sections (§) and figures are those of the Raft paper: Ongaro and Ousterhout,{' '}
+      <a {...CITATION} href={PAPER.href}>
+        {PAPER.title}
+      </a>{' '}
+      (extended version, 2014).
     </small>
   );
 }
@@ -31,7 +35,11 @@ export function formatText(text: string): ReactNode {
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
     if (/§|^Figure/.test(part))
-      return <a key={i} {...CITATION} {...(part.startsWith('thesis') ? THESIS : PAPER)}>{part}</a>;
+      return (
+        <a key={i} {...CITATION} {...(part.startsWith('thesis') ? THESIS : PAPER)}>
+          {part}
+        </a>
+      );
     return (
       <span key={i} className="term" style={createTermStyle(Number(part.slice('term '.length)))}>
         {part}

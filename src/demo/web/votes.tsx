@@ -48,7 +48,11 @@ interface Count {
  * Counts servers as a candidate or a leader does: by its own configuration, without learners, and separately for C-old and C-new
  * during joint consensus (§6).
  */
-export function countAgreement(servers: readonly ServerState[], counterId: number, ids: readonly number[]): readonly Count[] {
+export function countAgreement(
+  servers: readonly ServerState[],
+  counterId: number,
+  ids: readonly number[],
+): readonly Count[] {
   const groups = servers.find(({ id }) => id === counterId)?.voterGroups ?? [servers.map(({ id }) => id)];
   return groups.map((voters, i) => ({
     name: groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new',

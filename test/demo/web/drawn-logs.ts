@@ -14,6 +14,7 @@ export interface DrawnLog {
   readonly snapshotLastIndex: number;
   /** The index after which the commitIndex marker is drawn, or 0 if there is no marker. */
   readonly commitMarkerIndex: number;
+  readonly stateMachine: string | undefined;
 }
 
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', '#x27': "'" };
@@ -54,6 +55,7 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
     foldedRanges: cells
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),
+    stateMachine: cells.find(({ html }) => html.includes('state-machine'))?.html.replaceAll(/<[^>]*>/g, ''),
     snapshotLastIndex: cells.find(({ html }) => html.includes('data-snapshot'))?.index ?? 0,
     commitMarkerIndex: cells.find(({ html }) => /^<td[^>]*class="commit"/.test(html))?.index ?? 0,
   };
