@@ -10,12 +10,12 @@ const CITATION = { className: 'citation', target: '_blank', rel: 'noreferrer' };
 /** Names the paper that the page cites. */
 export function PaperReference(): ReactNode {
   return (
-    <small>
-      Sections (§) and figures are those of the Raft paper: Ongaro and Ousterhout,{' '}
+    <small className="paper">
+      § and Figure refer to the Raft paper,{' '}
       <a {...CITATION} href={PAPER.href}>
         {PAPER.title}
       </a>{' '}
-      (extended version, 2014).
+      (Ongaro and Ousterhout).
     </small>
   );
 }
