@@ -6,6 +6,9 @@ import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 
+/** Ends the text of a check whose result the receiver disregards, because the level has switched that rule off. */
+export const RULE_OFF_SUFFIX = ', but this rule is off';
+
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface RaftVariant {
   /** The name of the mutant that switches off a rule of Raft, if the run has one. */
@@ -47,7 +50,7 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
       isMet,
-      text: `${isMet ? passText : failText}${isMet === isAccepted ? '' : ', but this rule is off'}`,
+      text: `${isMet ? passText : failText}${isMet === isAccepted ? '' : RULE_OFF_SUFFIX}`,
     });
     return isAccepted;
   };
@@ -79,7 +82,7 @@ function predictEffect(delivery: DeliveryContext): string {
         : predictReply(delivery, predictFollowerReply);
     case 'heartbeat':
       return kind === 'request'
-        ? predictLeaderRequest(delivery, () => 'reset its election timer')
+        ? predictLeaderRequest(delivery, predictHeartbeat)
         : predictReply(delivery, predictFollowerReply);
     case 'InstallSnapshot':
       return kind === 'request'
@@ -173,6 +176,12 @@ function predictLeaderRequest(
     (describeNewTerm(message, server) || (server.role === 'follower' ? '' : 'become a follower and ')) +
     predictIfAccepted(delivery)
   );
+}
+
+/** Predicts what a follower learns from a heartbeat (Figure 2, AppendEntries RPC, step 5). */
+function predictHeartbeat({ message, server }: DeliveryContext): string {
+  const leaderCommit = readField(message, 'leaderCommit');
+  return `reset its election timer${leaderCommit > server.commitIndex ? `, and raise its commitIndex to ${leaderCommit}` : ''}`;
 }
 
 /** Predicts how a follower changes its log (Figure 2, AppendEntries RPC, steps 2 to 4). */

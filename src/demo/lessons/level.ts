@@ -10,6 +10,7 @@ import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
 import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
+import { STOP_EVENTS } from './message-stops.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
@@ -58,6 +59,7 @@ const OPTIONAL_HEADERS = [
   'answer',
   'try',
   'near-miss',
+  'stop',
   'reference',
 ] as const;
 const HEADERS = [...REQUIRED_HEADERS, ...OPTIONAL_HEADERS];
@@ -124,6 +126,9 @@ export function parseLevel(source: string): Level {
     hints: getValues('hint'),
     allowedCommands: getLines('tools').flatMap(splitList).map(parseAllowedCommand),
     goals: getLines('goal').map(validateGoal),
+    stopEvents: getLines('stop')
+      .flatMap(splitList)
+      .map((line) => parseWord(line, 'event', STOP_EVENTS)),
     wrongAttempts: getLines('try').map(parseWrongAttempt),
     nearMisses: getLines('near-miss').map(parseNearMiss),
     prelude: getLines('preludeCommands').map(validateCommand),

@@ -4,7 +4,6 @@
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
-import type { RequestStatus } from '../../sim/script/conditions.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
@@ -34,23 +33,12 @@ export const QUIET_REASON = 'Nothing more happens by itself.';
 const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
- * The reason that is shown for a pause after a request has ended. The key is the status of the latest request. The page shows the
- * response beside the reason.
- */
-const RESPONSE_REASONS: Readonly<Record<RequestStatus, string>> = {
-  ok: 'The client has received a response.',
-  refused: 'The request has failed, and has had no effect.',
-  unknown: 'The client got no response, so the outcome of its request is unknown.',
-  waiting: 'An earlier request has ended.',
-};
-
-/**
  * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as lesson text,
  * or undefined if the simulation should continue.
  */
 export function watchForPause(level: Level, executor: Executor, commands: StudentCommands): () => string | undefined {
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
-  const [startMs, startResponseCount] = [executor.clock.nowMs(), executor.responseCount];
+  const startMs = executor.clock.nowMs();
   const startLeaderTerms = new Set(
     getServers()
       .filter(isLeader)
@@ -63,13 +51,9 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
     const newLeader = servers.find((each) => isLeader(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`));
     const electionText = newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
-    const eventText =
-      executor.responseCount === startResponseCount
-        ? electionText
-        : RESPONSE_REASONS[executor.lastRequestStatus ?? 'waiting'];
     if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
-      return `${eventText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
-    if (eventText !== undefined) return eventText;
+      return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
+    if (electionText !== undefined) return electionText;
     const nearMiss = findNearMissFeedback(level, executor) ?? startNearMiss;
     if (nearMiss !== startNearMiss) return nearMiss;
     // Terms do not count as a change: without pre-vote, failed elections raise them for ever.

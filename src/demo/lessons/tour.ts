@@ -34,8 +34,9 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'RequestVote',
+    stopEvents: ['granted vote'],
     prelude: ['run until candidate'],
-    text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
+    text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.\n\n**Click any message** in the picture to see what it carries, and what its receiver will check.',
     question: createQuestion('How many votes does n1 need, including its own?', 'Two', 'Three (right)', 'All five'),
     goals: ['leader n1'],
     explanation:
@@ -45,6 +46,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Two candidates',
+    stopEvents: ['refused vote'],
     prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
     text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
     question: createQuestion('Can both become leader of term 1?', 'Yes', 'No (right)'),
@@ -56,6 +58,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'An idle cluster',
+    stopEvents: ['heartbeat'],
     prelude: ['run until leader n1', 'run until committed 1', 'run 20ms'],
     text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.',
     question: createQuestion(
@@ -81,6 +84,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Committing an entry',
+    stopEvents: ['commit'],
     prelude: X_IS_SENT,
     text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
     question: createQuestion(
@@ -97,6 +101,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Applying an entry',
+    stopEvents: ['commit'],
     prelude: [...X_IS_SENT, 'run until ok'],
     text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
     question: createQuestion(
@@ -129,6 +134,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Who can be elected',
+    stopEvents: ['refused vote'],
     prelude: [
       ...N1_LEADS,
       'partition n1 n2 n3 | n4 n5',
@@ -148,6 +154,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Two leaders',
+    stopEvents: ['step down'],
     prelude: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
     text: 'In this run n1 did not crash, but was isolated by the network. It still acts as the leader of term 1, while the others have elected n2 in term 2. Next, the network heals.',
     question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
@@ -159,6 +166,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Two entries for one index',
+    stopEvents: ['overwrite'],
     prelude: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
     text: 'This is the same run, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
     question: createQuestion(
@@ -171,6 +179,33 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     explanation:
       'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it: the log of the leader **overwrites** them (§5.3).\n\n`y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
     solution: ['heal', 'run until equal'],
+  },
+  {
+    ...CLUSTER,
+    title: 'A follower that is behind',
+    stopEvents: ['rejected AppendEntries', 'rejection reply'],
+    prelude: [
+      ...N1_LEADS,
+      'crash n5',
+      'set x 1 via n1',
+      'run until ok',
+      'set y 2 via n1',
+      'run 100ms',
+      'timeout n2',
+      'run until leader n2',
+      'run 100ms',
+    ],
+    text: 'n5 was down, and missed two entries. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send, is 4.\n\nEach AppendEntries also names the entry before the new ones, by `prevLogIndex` and `prevLogTerm`. Next, n5 restarts.',
+    question: createQuestion(
+      'What does n5 do with the entry for index 4?',
+      'It stores it, and leaves a gap',
+      'It appends it at index 2',
+      'It rejects it (right)',
+    ),
+    goals: ['n5 rejected AppendEntries', 'equal'],
+    explanation:
+      'A follower rejects AppendEntries unless it has an entry at `prevLogIndex` with the term `prevLogTerm`. This is the **consistency check**.\n\nn2 lowered `nextIndex` and retried from index 2, where the check passed. The paper goes back one entry per rejection; our leader skips several (§5.3).',
+    solution: ['restart n5', 'run until equal'],
   },
   {
     ...CLUSTER,

@@ -127,6 +127,13 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
+  // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
+  const [stop, setStop] = useState<PlayerView['stop']>();
+  if (stop !== view.stop) {
+    setStop(view.stop);
+    if (view.stop !== undefined) setSelection({ kind: 'message', id: view.stop.message.id });
+    else if (stop !== undefined && selection?.kind === 'message') setSelection({ kind: 'server', id: stop.message.to });
+  }
   const select = (newSelection: Selection): void => {
     // Time is paused, because the message would otherwise be delivered before the student has read its fields.
     if (newSelection?.kind === 'message') player.setPlaying(false);

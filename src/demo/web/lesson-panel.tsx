@@ -9,7 +9,6 @@ import { TOUR } from '../lessons/tour.ts';
 import { findForwardingNote } from './client.tsx';
 import { CHAPTERS, type PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
-import { PAUSED_NOTICE } from './player.ts';
 import { formatText, PaperReference, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { DiagramSteps } from './space-time.tsx';
@@ -31,8 +30,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const { kind, lesson } = scene;
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
-  const hint =
-    isDone || (notice !== '' && notice !== PAUSED_NOTICE) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+  const hint = isDone || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
   const text = isDone && explanation !== '' ? explanation : lesson.text;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
   const hasTools = !isDiagramShown && (kind === 'free' || (kind === 'level' && !isDone));

@@ -9,6 +9,7 @@ import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
+import { findMessageStop, type MessageStop, type StopEvent } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { getPauseText, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
@@ -50,17 +51,14 @@ export interface PlayerView {
   readonly answer: string | undefined;
   /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
+  /** The message at which playback has stopped, because the lesson is about it. The page selects that message. */
+  readonly stop: MessageStop | undefined;
   /** The outcome of the student's latest client request or membership change. */
   readonly lastOutcome: string;
 }
 
 /** The page pauses after this much real time without input. */
 export const IDLE_MS = 60_000;
-/**
- * The notice for a move that is made while time is paused. A request, a restart or a delivery has no visible effect until time
- * runs again.
- */
-export const PAUSED_NOTICE = 'Time is paused. Let it run to see what follows.';
 /** A replay that takes more real time than this is aborted. */
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as at most this much real time. */
@@ -80,6 +78,7 @@ const INITIAL_RUN_STATE = {
   isOwnRun: true,
   isPlaying: false,
   notice: '',
+  stop: undefined,
   lastOutcome: '',
 } as const;
 
@@ -105,6 +104,8 @@ export class Player {
    * began.
    */
   #tourScript: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
+  /** The lesson's events at which playback has not stopped since the last move. */
+  #stopEvents: readonly StopEvent[] = [];
   #idleMs = 0;
 
   /** Calls the listener after each change of {@link view}. Returns a function that unsubscribes it. */
@@ -169,7 +170,8 @@ export class Player {
       const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
       this.#update({ lastOutcome: '' });
       await this.#perform(run, action);
-      this.#showLatestState(run, { isPlaying, notice: isPlaying ? '' : PAUSED_NOTICE });
+      const notice = isPlaying ? '' : await this.#advanceToEffect(run, scene, action);
+      this.#showLatestState(run, { isPlaying, notice });
     });
   }
 
@@ -246,7 +248,8 @@ export class Player {
 
   setPlaying(isPlaying: boolean): void {
     if (this.view.scene === undefined) return;
-    this.#findPauseReason = undefined;
+    // The step that follows a stop at a message has been simulated already, and may itself be a reason to pause.
+    if (this.view.stop === undefined) this.#findPauseReason = undefined;
     this.resetIdleTimer();
     this.#update(isPlaying ? { isPlaying, notice: '' } : { isPlaying });
   }
@@ -262,8 +265,9 @@ export class Player {
 
   /** Pauses, and shows an earlier moment. This only reads the trace and simulates nothing. */
   seek(atMs: number): void {
-    const { trace, endMs } = this.view;
+    const { trace, endMs, stop } = this.view;
     this.#update({ isPlaying: false, nowMs: Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs)) });
+    if (stop !== undefined) this.#update({ notice: '' });
   }
 
   /** Steps to the next or the previous frame that contains more than routine heartbeats. */
@@ -327,8 +331,9 @@ export class Player {
     let reason: string | undefined;
     await run.advance(ms, () => {
       reason ??= this.#findPauseReason?.();
-      return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene));
+      return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene)) || this.#findStop(run) !== undefined;
     });
+    if (this.#stopAtMessage(run)) return;
     this.#showLatestState(
       run,
       reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
@@ -344,16 +349,50 @@ export class Player {
       const remainingMs = this.#tourScript.startMs + action.ms - run.nowMs;
       const isDone = await run.advance(
         Math.min(ms, remainingMs),
-        () => action.until !== undefined && run.executor.isConditionMet(action.until),
+        () =>
+          (action.until !== undefined && run.executor.isConditionMet(action.until)) ||
+          this.#findStop(run) !== undefined,
       );
+      if (this.#stopAtMessage(run)) return;
       if (!isDone && remainingMs > ms) return this.#showLatestState(run);
     } else if (action !== undefined) await this.#perform(run, action);
     this.#tourScript = { actions, startMs: run.nowMs };
     this.#showLatestState(run);
   }
 
+  /** Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads to. */
+  async #advanceToEffect(run: Run, scene: Scene, action: Action): Promise<string> {
+    const { lesson } = scene;
+    const isOpenLevel = isLevel(lesson) && !this.view.isSolved;
+    const findPauseReason = isOpenLevel ? watchForPause(lesson, run.executor, run.commands) : undefined;
+    await run.advanceToEffect(action, () => isOpenLevel && this.#meetsGoals(run, scene));
+    const reason = findPauseReason?.();
+    return reason === undefined ? '' : this.#describePause(run, scene, reason);
+  }
+
+  /** Searches the frames that the view does not have yet for a message that the lesson is about. */
+  #findStop({ executor }: Run): MessageStop | undefined {
+    const { scene, endMs, isSolved } = this.view;
+    if (scene === undefined || isSolved || this.#stopEvents.length === 0) return undefined;
+    return findMessageStop(executor.time.trace(), endMs, this.#stopEvents, scene.lesson);
+  }
+
+  /**
+   * Pauses if a message that the lesson is about has just arrived, and returns whether it did. The view goes back to just before
+   * the arrival. A win or a violation that the message causes is therefore published only when playback continues.
+   */
+  #stopAtMessage(run: Run): boolean {
+    const stop = this.#findStop(run);
+    if (stop === undefined) return false;
+    this.#stopEvents = this.#stopEvents.filter((event) => event !== stop.event);
+    const timeline = { nowMs: stop.atMs, endMs: run.nowMs, trace: run.executor.time.trace() };
+    this.#update({ ...timeline, stop, isPlaying: false, notice: stop.text });
+    return true;
+  }
+
   async #perform(run: Run, action: Action): Promise<void> {
     const { result } = await run.runCommand(action);
+    this.#stopEvents = this.view.scene?.lesson.stopEvents ?? [];
     this.#findPauseReason = undefined;
     if (action.kind !== 'request' && action.kind !== 'change') return;
     const showOutcome = (outcome: string): void => {
@@ -396,6 +435,7 @@ export class Player {
       isSolved,
       isPlaying,
       notice,
+      stop: undefined,
       moveCount: run.commands.length,
     });
   }
@@ -417,6 +457,7 @@ export class Player {
     );
     await this.#closeRun();
     this.#run = run;
+    this.#stopEvents = scene.lesson.stopEvents ?? [];
     this.resetIdleTimer();
     // On a tour page, only the page's script makes moves. If the playthrough extends beyond the setup, the script has already
     // been played.

@@ -4,6 +4,7 @@
  * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays the
  * commands. Replaying also restores the clients that were waiting for a response.
  */
+import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { mutantRegistry } from '../../sim/mutants/index.ts';
 import { type Action, isOmittedFromCommandLog, performAction } from '../../sim/script/action.ts';
@@ -23,6 +24,12 @@ import type { Playthrough, Scene } from './scene.ts';
 export const EVENT_MARGIN_MS = 0.001;
 /** A replay checks whether it was aborted each time this much virtual time has passed. */
 const REPLAY_SLICE_MS = 250;
+
+/** A move gets this much virtual time to show its effect. That is enough for a follower to forward a write to the leader. */
+const EFFECT_MS_MAX = 10;
+/** A server takes longer than that to start, or to write a snapshot. */
+const SLOW_EFFECT_MS_MAX = 100;
+const EFFECT_SLICE_MS = 0.5;
 
 /** Parses a command that changes the run. @throws OxideError for any other text */
 export function parseStudentCommand(text: string): Action {
@@ -109,6 +116,20 @@ export class Run {
     return hasStopped;
   }
 
+  /** Advances until the trace shows the effect of the command that was just executed, or until `isDone` returns true. */
+  async advanceToEffect(action: Action, isDone: () => boolean): Promise<void> {
+    const { time } = this.executor;
+    const isSlow = action.kind === 'restart' || action.kind === 'restartAll' || action.kind === 'change';
+    const endMs = this.nowMs + (isSlow ? SLOW_EFFECT_MS_MAX : EFFECT_MS_MAX);
+    const shouldStop = (): boolean => {
+      const frames = time.trace().slice(time.trace().findLastIndex(({ events }) => events[0]?.kind === 'command'));
+      return isDone() || showsEffect(action, frames);
+    };
+    // The clock does not call `shouldStop` after routine steps, such as the heartbeats for a read, so it advances in slices.
+    do await this.advance(EFFECT_SLICE_MS, shouldStop);
+    while (!shouldStop() && this.nowMs < endMs);
+  }
+
   async close(): Promise<void> {
     await this.executor.close();
     await this.#cluster.stop();
@@ -153,4 +174,31 @@ export class Run {
     }
     await advanceTo(playthrough.endMs);
   }
+}
+
+/** Whether the frames show the effect of a command. The first frame is the one in which the command was given. */
+function showsEffect(action: Action, frames: Trace): boolean {
+  const [start, { servers, pending }] = [at(frames, 0), at(frames, frames.length - 1)];
+  const { kind } = action;
+  if (kind === 'restartAll') return servers.every(({ status }) => status !== 'crashed');
+  if (kind === 'restart') {
+    const isUp = (id: number): boolean => servers.some((server) => server.id === id && server.status !== 'crashed');
+    // Until the server has reconnected, it would ignore a held message that the student delivers next.
+    const unconnected = pending.filter(({ status, lacksHandshake }) => status === 'held' && lacksHandshake === true);
+    return isUp(action.node) && !unconnected.some(({ message }) => message.to === action.node && isUp(message.from));
+  }
+  if (kind === 'timeout') return servers.some((server, i) => server.id === action.node && server !== start.servers[i]);
+  // A message that is delivered by hand is due at once, and stays pending until its receiver has processed it.
+  if (kind === 'message')
+    return !pending.some(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) <= start.atMs);
+  if (kind !== 'request' && kind !== 'change') return true;
+  if (frames.some(({ events }) => events[0]?.kind === 'response')) return true;
+  // A read adds no entry. The server asks the leader, or the leader asks the followers.
+  if (kind === 'request' && action.request.kind === 'get')
+    return frames.some(({ sent }) => sent.some((message) => message.kind === 'request'));
+  return servers.some(({ role, log, snapshot }, i) => {
+    const before = start.servers[i];
+    const hasNewSnapshot = snapshot?.lastIncludedIndex !== before?.snapshot?.lastIncludedIndex;
+    return role !== before?.role || hasNewSnapshot || (role === 'leader' && log.length > before.log.length);
+  });
 }

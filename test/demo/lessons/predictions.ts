@@ -44,6 +44,7 @@ const PREDICTION_CHECKS: readonly (readonly [RegExp, (delivery: Delivery, traili
   ],
   [/leave its log as it is$/, ({ reply, before, after }) => reply === 'accepted' && after.log === before.log],
   [/reset its election timer$/, ({ reply, after }) => reply !== 'rejected' && after.role === 'follower'],
+  [/raise its commitIndex to \d+$/, ({ after }, index) => after.commitIndex === index],
   [/become the leader$/, ({ after }) => after.role === 'leader'],
   [/become a candidate$/, ({ after }) => after.role === 'candidate'],
   [/commit index \d+$/, ({ after }, index) => after.commitIndex === index],

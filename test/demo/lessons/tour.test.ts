@@ -97,6 +97,11 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
     correctAnswer: 'It is overwritten',
     end: [...repeatForAllServers(`${LOG_WITH_X} no-op@2`), 'client unknown'],
   },
+  'A follower that is behind': {
+    start: ['n5 crashed', 'n5 log no-op@1', 'n2 leader 2', `n2 ${LOG_WITH_X} y=2@1 no-op@2`, 'n2 sends n5 index 4'],
+    correctAnswer: 'It rejects it',
+    end: [...repeatForAllServers(`${LOG_WITH_X} y=2@1 no-op@2`), 'n5 received entries from 2'],
+  },
   'The safety properties': { start: ['n1 leader 1'] },
 };
 
@@ -116,12 +121,14 @@ function listFacts(fromIndex: number): readonly string[] {
         `applied ${server.lastApplied}`,
         `voted n${server.votedFor}`,
         `has ${server.votes.length} votes`,
+        ...server.progress.map(({ id, nextIndex }) => `sends n${id} index ${nextIndex}`),
         `received ${voteReplies.filter(({ to, kind }) => to === server.id && kind === 'accepted').length} votes`,
         ...(server.electionTimer?.deadlineMs === firstDeadlineMs ? ['times out next'] : []),
       ].map((fact) => `n${server.id} ${fact}`),
     ),
     ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
     ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
+    ...received.map(({ to, entries }) => `n${to} received entries from ${entries[0]?.index}`),
     ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} rejected n${to}`),
     `client ${executor.lastRequestStatus}`,
   ];
@@ -137,7 +144,7 @@ function expectFacts(expectedFacts: readonly string[], fromIndex: number): void 
 
 test.each(TOUR)(
   'the texts of the page "$title" agree with the state of the servers',
-  markMatchingTestsAsLong(/One leader|Overwriting|stale|Up-to-date|Applying|safety/),
+  markMatchingTestsAsLong(/One leader|Overwriting|stale|Up-to-date|Applying|behind|safety/),
   async (page) => {
     const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
     await startLesson(page, executor);
@@ -160,7 +167,7 @@ test('the tour introduces the vocabulary of the Raft paper in bold', () => {
   const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');
   const vocabulary = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
   vocabulary.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
-  vocabulary.push('committed', 'applies', 'up-to-date', 'overwrites');
+  vocabulary.push('committed', 'applies', 'up-to-date', 'overwrites', 'consistency check');
   expect(vocabulary.filter((word) => !new RegExp(`\\*\\*${word}s?\\*\\*`).test(texts))).toEqual([]);
 });
 

@@ -86,13 +86,18 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const page = await openPage('');
     await click(page, 'Start the tour');
     await page.getByLabel('Speed').selectOption('1');
-    for (const { title, question, solution } of TOUR) {
+    for (const { title, question, solution, stopEvents = [] } of TOUR) {
       await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
       if (question !== undefined) {
         await page
           .locator('.prediction button')
           .nth([...question.choices.keys()].indexOf(question.correctKey))
           .click();
+        for (const _ of stopEvents) {
+          await page.getByText('is about to arrive').waitFor();
+          await page.getByRole('region', { name: 'Selection' }).getByText('On delivery').waitFor();
+          await click(page, /^Run$/);
+        }
         await page.getByText('Your prediction was right.').waitFor();
       } else if (solution.length > 0) await click(page, /^Run/);
       await click(page, /^(?:Next|Go to the levels)$/);

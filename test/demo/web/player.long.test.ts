@@ -4,7 +4,7 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
+import type { PlayerView } from '../../../src/demo/web/player.ts';
 import {
   createPartitionCommand,
   listClusterActions,
@@ -55,7 +55,6 @@ test.each(LEVELS)(
         shouldWaitBeforeNextAction = true;
         continue;
       }
-      if (shouldWaitBeforeNextAction) await playUntilPaused(player);
       if (shouldWaitBeforeNextAction)
         await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
       shouldWaitBeforeNextAction = false;
@@ -64,7 +63,6 @@ test.each(LEVELS)(
       const offeredCommands = listOfferedCommands(player.view);
       expect(offeredCommands.map(removeNextKeyword)).toContain(removeNextKeyword(command));
       await player.runCommand(offeredCommands.includes(command) ? command : removeNextKeyword(command));
-      expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED_NOTICE);
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);
@@ -82,7 +80,11 @@ test.each(TOUR)('the tour plays "$title" to its end', async (lesson) => {
   player.setSpeed(0.1);
   const { endMs } = player.view;
   if (!player.view.isSolved) await player.predict(lesson.question?.correctKey);
-  while (player.view.isPlaying) await player.tick(100);
+  for (const event of lesson.stopEvents ?? []) {
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: false, stop: { event } });
+  }
+  if (!player.view.isSolved) await playUntilPaused(player);
   expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
   if (lesson.solution.some((line) => !actsOnCluster(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
 });

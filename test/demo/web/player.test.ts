@@ -4,7 +4,7 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { IDLE_MS, PAUSED_NOTICE, type PlayerView } from '../../../src/demo/web/player.ts';
+import { IDLE_MS, type PlayerView } from '../../../src/demo/web/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
@@ -54,10 +54,9 @@ describe('a level', () => {
     },
   );
 
-  test('says that time is paused after a command, and clears the notice when a hint is shown', LONG, async () => {
+  test('clears the notice when a hint is shown', LONG, async () => {
     const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
     await player.runCommand('crash n1');
-    expect(player.view.notice).toBe(PAUSED_NOTICE);
     await playUntilPaused(player);
     expect(player.view.notice).toContain('send a write to n5');
     await player.showNextHint();

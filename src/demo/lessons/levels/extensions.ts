@@ -12,6 +12,7 @@ run until ok`;
 export const EXTENSION_LEVELS: readonly string[] = [
   `# A disruptive server
 # cluster: 5 nodes, seed 27, n1 n2 first
+# stop: step down
 # tools: heal
 # text: n5 has just been isolated, and has missed \`x=1\`. It cannot win an election, and the other four work well without it. All you can do is heal the network. Make the leader n1 step down.
 # goal: follower n1

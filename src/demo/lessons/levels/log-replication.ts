@@ -2,6 +2,7 @@
 export const REPLICATION_LEVELS: readonly string[] = [
   `# An overwritten write
 # cluster: 5 nodes, seed 27, n1 n2 first
+# stop: overwrite
 # tools: isolate, heal, set
 # text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
 # goal: lost
@@ -31,7 +32,6 @@ run until lost`,
 # hint: The entry must survive, and n1 must not.
 # hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
 # try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
-# try: set x 1 via n1; crash n1 => n1 crashed before it sent the entry to any follower, so no later leader has it.
 # near-miss: ok => The client got its response. Write again, and do not let n1 respond.
 # why: n1 crashed before it could respond. The new leader had the entry, and applied it once the no-op of its own term was committed. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # reference: Raft §8
@@ -48,6 +48,7 @@ crash n1
 run until write committed`,
   `# The consistency check
 # cluster: 5 nodes, seed 27, n1 n2 first
+# stop: rejected AppendEntries, rejection reply
 # tools: timeout, heal
 # text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower without that entry rejects the request. Make n1 reject one, and then get its log repaired.
 # goal: n1 rejected AppendEntries
@@ -76,6 +77,7 @@ heal
 run until equal`,
   `# The election restriction
 # cluster: 5 nodes, seed 27, n1 n2 first
+# stop: refused vote, granted vote
 # tools: timeout, heal
 # text: \`x=1\` was committed while n5 was isolated. You decide whose election timeout elapses, and when. Make n5 the leader.
 # goal: leader n5

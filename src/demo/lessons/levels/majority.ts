@@ -3,6 +3,7 @@ export const MAJORITY_LEVELS: readonly string[] = [
   `# Elected by half
 # cluster: 4 nodes, n1 n3 first
 # broken: half-is-a-majority
+# stop: skipped check
 # tools: partition, isolate, timeout, crash, heal
 # text: In the next four chapters, each level switches off one rule of Raft. These four servers have no leader yet. A candidate needs votes from a majority, which is three. **In this level, half is enough.** Get two leaders elected in the same term.
 # question: How many servers must vote twice in that term?
@@ -23,6 +24,7 @@ run until two leaders`,
   `# Committed without a majority
 # cluster: 5 nodes, n1 n3 first
 # broken: commits-without-majority
+# stop: skipped check
 # tools: partition, isolate, set, crash, heal
 # text: A leader commits an entry of its term once a majority stores it: three of these five servers. **In this level, two are enough.** Let n1 commit an entry, and get a leader elected that does not have it.
 # goal: violated Leader Completeness

@@ -3,6 +3,7 @@ export const NETWORK_LEVELS: readonly string[] = [
   `# A vote counted twice
 # cluster: 5 nodes, n3 n1 first
 # broken: counts-votes-twice
+# stop: skipped check
 # tools: duplicate, deliver, drop, heal
 # text: n1 leads term 1 with three votes. Across the partition, n3 is a candidate in the same term. It has its own vote, and n2’s vote is held back. Click that message, between n2 and n3, to act on it. **In this level, a candidate counts replies instead of voters.** Make n3 a leader of term 1 too.
 # goal: violated Election Safety
@@ -54,6 +55,7 @@ run 100ms`,
   `# A delayed AppendEntries
 # cluster: 3 nodes, n1 n2 first
 # broken: truncates-on-every-append
+# stop: skipped check
 # tools: deliver, drop, crash, restart
 # text: n3 is down. n1 has committed \`x=1\` and \`y=2\` with n2. An early AppendEntries with only \`x=1\` was delayed, and is still on its way to n2: click it to act on it. **In this level, a follower deletes everything after the entries that it receives.** Get a leader elected that lacks \`y=2\`.
 # goal: violated Leader Completeness
@@ -84,6 +86,7 @@ run 2s`,
 # cluster: 5 nodes, n5 n1 first
 # broken: commits-old-terms-by-counting
 # no-op: off
+# stop: skipped check, overwrite
 # tools: crash, restart, set, timeout, release
 # text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the figure, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
 # question: What makes the log of a candidate without \`x=7\` good enough for a voter that has it?

@@ -54,6 +54,7 @@ run 1s`,
   `# A wiped disk
 # cluster: 3 nodes, n1 n3 first
 # broken: accepts-a-wiped-member
+# stop: refused vote, granted vote
 # tools: wipe, crash, restart, timeout
 # text: n3 is down, so only n1 and n2 store the committed \`x=1\`. Raft assumes that a server keeps its log and its vote across restarts. **In this level, a server may come back with an empty disk and vote as before.** Get a leader elected that lacks \`x=1\`.
 # goal: violated Leader Completeness

@@ -2,6 +2,7 @@
 export const SNAPSHOT_AND_MEMBERSHIP_LEVELS: readonly string[] = [
   `# InstallSnapshot
 # cluster: 5 nodes, seed 27, n1 n2 first
+# stop: InstallSnapshot
 # tools: snapshot, restart
 # text: A log cannot grow for ever. Each server may save its state machine as a **snapshot**, and discard the entries that it covers. n5 has crashed and missed three writes. Make it catch up without ever receiving their entries.
 # goal: n5 received InstallSnapshot

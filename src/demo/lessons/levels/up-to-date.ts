@@ -3,6 +3,7 @@ export const UP_TO_DATE_LEVELS: readonly string[] = [
   `# The longest log wins
 # cluster: 3 nodes, n1 n2 first
 # broken: longest-log-wins
+# stop: skipped check
 # tools: crash, restart, isolate, heal, set, timeout
 # text: n1 led term 1, was isolated, appended three entries that it could not commit, and crashed. Now n2 leads term 2 and has committed \`y=1\`. n3’s clock is slow. **In this level, voters compare only the lengths of logs.** Get a leader elected that lacks a committed entry.
 # question: These are the terms of the entries in three logs. With the rule on, which log is the most up-to-date?
@@ -37,6 +38,7 @@ run 3s`,
   `# No consistency check
 # cluster: 3 nodes, n1 n2 n3 first
 # broken: ignores-the-previous-term
+# stop: skipped check, rejected AppendEntries
 # tools: set, heal, timeout
 # text: n1 is isolated, and still leads term 1. n2 won term 2, sent n3 an entry for index 2, and crashed. A follower accepts AppendEntries only if its entry at \`prevLogIndex\` has the term \`prevLogTerm\`. **In this level, any entry at that index will do.** Make two logs agree at one index and differ before it.
 # goal: violated Log Matching

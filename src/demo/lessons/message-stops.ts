@@ -1,0 +1,80 @@
+/** Finds the message that a lesson is about, so that playback can stop there and show the checks of its receiver. */
+import { at } from '../../lib/assert.ts';
+import { findTerm } from '../../sim/time-travel/safety.ts';
+import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import { previewDelivery, type RaftVariant, RULE_OFF_SUFFIX } from './delivery-preview.ts';
+
+/** A message that has arrived, the state of its receiver before and after that step, and the kind of reply that it got. */
+interface Delivery extends Message, DeliveryPreview {
+  readonly before: ServerState;
+  readonly after: ServerState;
+  readonly replyKind: Message['kind'] | undefined;
+}
+
+/** The kinds of event that a lesson can name, in the words of the `# stop` header. */
+export const STOP_EVENTS = [
+  'granted vote',
+  'refused vote',
+  'heartbeat',
+  'rejected AppendEntries',
+  'rejection reply',
+  'overwrite',
+  'commit',
+  'step down',
+  'InstallSnapshot',
+  'skipped check',
+] as const;
+export type StopEvent = (typeof STOP_EVENTS)[number];
+
+const EVENT_TESTS: Readonly<Record<StopEvent, (delivery: Delivery) => boolean>> = {
+  'granted vote': ({ name, replyKind }) => name === 'RequestVote' && replyKind === 'accepted',
+  'refused vote': ({ name, replyKind }) => name === 'RequestVote' && replyKind !== 'accepted',
+  heartbeat: ({ name }) => name === 'Heartbeat',
+  'rejected AppendEntries': ({ name, term, before, replyKind }) =>
+    name === 'AppendEntries' && term >= before.currentTerm && replyKind === 'rejected',
+  'rejection reply': ({ summary }) => summary.includes('retry from an earlier nextIndex'),
+  overwrite: ({ name, before, after }) =>
+    name === 'AppendEntries' && before.log.some(({ index, term }) => findTerm(after, index) !== term),
+  commit: ({ before, after }) => after.commitIndex > before.commitIndex,
+  'step down': ({ term, before }) => before.role === 'leader' && term > before.currentTerm,
+  InstallSnapshot: ({ name, summary }) => name === 'InstallSnapshot' && summary.endsWith('install the snapshot'),
+  'skipped check': ({ checks }) => checks.some(({ text }) => text.endsWith(RULE_OFF_SUFFIX)),
+};
+
+/** Playback stops this long before the message arrives, so that the student can still act on the message. */
+const LEAD_MS = 0.01;
+
+/** The moment just before a message arrives, and the lesson text that says what its receiver will do. */
+export interface MessageStop {
+  readonly event: StopEvent;
+  readonly message: Message;
+  readonly atMs: number;
+  readonly text: string;
+}
+
+/** Finds the first message that has arrived after `afterMs` and has caused one of `events`. */
+export function findMessageStop(
+  trace: Trace,
+  afterMs: number,
+  events: readonly StopEvent[],
+  variant: RaftVariant,
+): MessageStop | undefined {
+  for (let i = Math.max(1, trace.findLastIndex(({ atMs }) => atMs <= afterMs) + 1); i < trace.length; i++) {
+    const [previousFrame, frame] = [at(trace, i - 1), at(trace, i)];
+    for (const message of frame.received) {
+      const [before, after] = [previousFrame, frame].map(({ servers }) => servers.find(({ id }) => id === message.to));
+      // The preview cannot foresee a handshake that arrives together with the message.
+      const { lacksHandshake } = previousFrame.pending.find((each) => each.message.id === message.id) ?? {};
+      if (before === undefined || after === undefined || lacksHandshake === true) continue;
+      const preview = previewDelivery(message, previousFrame, variant);
+      const replyKind = frame.sent.find(({ to, rpc }) => to === message.from && rpc === message.rpc)?.kind;
+      const event = events.find((each) => EVENT_TESTS[each]({ ...message, ...preview, before, after, replyKind }));
+      if (event === undefined) continue;
+      const failedCheck = preview.checks.findLast(({ isMet }) => !isMet);
+      const text = `The selected **${message.name}** from n${message.from} is about to arrive. ${preview.summary}.`;
+      const atMs = Math.max(previousFrame.atMs, (message.dueMs ?? 0) - LEAD_MS);
+      return { event, message, atMs, text: failedCheck === undefined ? text : `${text} ${failedCheck.text}.` };
+    }
+  }
+  return undefined;
+}
