@@ -80,10 +80,7 @@ export interface RaftConfig {
    * membership changes then wait until the leader has committed the first command of its term.
    */
   readonly noop: boolean;
-  /**
-   * A restarted node begins with the commit index that it has saved. Lessons switch this off, because `commitIndex` is volatile in
-   * Figure 2. The node then knows only that its snapshot is committed.
-   */
+  /** A node restarts with its saved commit index. Lessons switch this off, because `commitIndex` is volatile in Figure 2. */
   readonly restoresCommit: boolean;
 }
 

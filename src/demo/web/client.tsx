@@ -40,11 +40,8 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
 export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
   const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
   const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));
-  const message = frames
-    .slice(requestIndex)
-    .flatMap(({ sent }) => sent)
-    .find(isSentForClient);
-  return message && `n${message.from} is not the leader. ${message.note}`;
+  const [message] = frames.slice(requestIndex).flatMap(({ sent }) => sent.filter(isSentForClient));
+  return message && `n${message.from} got a request as a follower. ${message.note}`;
 }
 
 function shorten(text: string): string {

@@ -56,7 +56,7 @@ function showModal(dialog: HTMLDialogElement | null): void {
   dialog?.showModal();
 }
 
-/** Shows one dialog. Pressing Escape, clicking outside the dialog or following a link in it closes it. */
+/** Shows one dialog. Pressing Escape, clicking outside the dialog or choosing a level closes it. */
 export function Dialogs({ name, ...props }: PanelProps & { readonly name: DialogName }): ReactNode {
   const [title, Content] = DIALOGS[name];
   return (
@@ -66,10 +66,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
       aria-label={title}
       onClose={() => props.onDialogChange(undefined)}
       onClick={({ target, currentTarget }) => {
-        if (
-          target === currentTarget ||
-          (target instanceof Element && target.closest('a:not(.citation), .close') !== null)
-        )
+        if (target === currentTarget || (target instanceof Element && target.closest('.levels a, .close') !== null))
           currentTarget.close();
       }}
     >

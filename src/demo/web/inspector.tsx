@@ -6,7 +6,7 @@ import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
-import { countAgreement } from './votes.tsx';
+import { listVoterGroups } from './votes.tsx';
 
 export interface InspectorProps {
   readonly frame: Frame;
@@ -103,7 +103,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   if (role === 'preCandidate')
     return 'Before it increments its term, it asks the others whether it could win an election.';
   if (role === 'candidate')
-    return `It has the votes of ${formatServers(votes) || 'nobody yet'}: ${describeAgreement(frame, id, votes)}`;
+    return `It has the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority. So far it has ${describeAgreement(frame, id, votes)}.`;
   if (role === 'follower') {
     if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
     if (membership === 'none') return 'It is not in the configuration of the cluster.';
@@ -112,22 +112,16 @@ function describeSituation(server: ServerState, frame: Frame): string {
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const replicas = [id, ...progress.filter(({ matchIndex }) => matchIndex >= index).map((each) => each.id)];
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${formatServers(replicas)}: ${describeAgreement(frame, id, replicas)} It cannot be marked as committed yet.`;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${describeAgreement(frame, id, replicas)}. It cannot be marked as committed yet.`;
 }
 
-/** Compares the servers that have granted a vote or stored an entry with each majority that is needed. */
+/** Counts the servers that have granted a vote or stored an entry, in each group of voters that must agree. */
 function describeAgreement({ servers }: Frame, counterId: number, ids: readonly number[]): string {
-  const counts = countAgreement(servers, counterId, ids);
-  const texts = counts.map(({ name, voters, agreeing, majority }) =>
-    name === ''
-      ? `${agreeing.length} of ${voters.length} voters. A majority is ${majority}.`
-      : `**${agreeing.length} of ${voters.length} in ${name}** (${formatServers(voters)})`,
-  );
-  return texts.join(' and ') + (counts.length > 1 ? '. It needs a majority of each (§6).' : '');
-}
-
-function formatServers(ids: readonly number[]): string {
-  return ids.map((id) => `n${id}`).join(', ');
+  const counts = listVoterGroups(servers, counterId).map(([name, members]) => {
+    const count = `${members.filter((id) => ids.includes(id)).length} of ${members.length}`;
+    return name === '' ? `${count} voters` : `**${count} in ${name}** (n${members.join(', n')})`;
+  });
+  return `${counts.join(' and ')}${counts.length > 1 ? '; each needs its own majority (§6)' : ''}`;
 }
 
 function MessageDetails(props: { pending: PendingMessage; deliveryPreview: DeliveryPreview | undefined }): ReactNode {

@@ -166,7 +166,7 @@ function Row(props: RowProps): ReactNode {
       ))}
       {props.hasStateMachines && (
         <td className="state-machine" title={stateMachine}>
-          <div>{stateMachine === '' ? <i>empty</i> : (stateMachine ?? <i>lost</i>)}</div>
+          <div>{stateMachine || <i className="muted">{status === 'crashed' ? 'lost' : 'empty'}</i>}</div>
         </td>
       )}
       {[progress?.nextIndex, progress?.matchIndex].map((value, i) => (

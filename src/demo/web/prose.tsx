@@ -2,22 +2,15 @@
 import type { ReactNode } from 'react';
 import { createTermStyle } from './glyphs.tsx';
 
-const MARKUP = /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+)/;
 const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
 const THESIS = { href: 'https://github.com/ongardie/dissertation', title: 'Consensus: Bridging Theory and Practice' };
-const CITATION = { className: 'citation', target: '_blank', rel: 'noreferrer' };
+const MARKUP =
+  /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+|In Search of [\w ]+ Algorithm)/;
 
 /** Names the paper that the page cites. */
 export function PaperReference(): ReactNode {
-  return (
-    <small className="paper">
-      § and Figure refer to the Raft paper,{' '}
-      <a {...CITATION} href={PAPER.href}>
-        {PAPER.title}
-      </a>{' '}
-      (Ongaro and Ousterhout).
-    </small>
-  );
+  const text = `§ and Figure refer to the Raft paper, ${PAPER.title} (Ongaro and Ousterhout).`;
+  return <small className="paper">{formatText(text)}</small>;
 }
 
 /**
@@ -34,9 +27,9 @@ export function formatText(text: string): ReactNode {
     if (i % 2 === 0) return part;
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
-    if (/§|^Figure/.test(part))
+    if (!/^term/i.test(part))
       return (
-        <a key={i} {...CITATION} {...(part.startsWith('thesis') ? THESIS : PAPER)}>
+        <a key={i} target="_blank" rel="noreferrer" {...(part.startsWith('thesis') ? THESIS : PAPER)}>
           {part}
         </a>
       );

@@ -35,31 +35,10 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
   return undecidedTallies.some(({ term }, i) => term === undecidedTallies[i - 1]?.term) ? undecidedTallies : [];
 }
 
-/** A group of voters of which a majority must agree, and those of them that do. */
-interface Count {
-  /** The name is empty unless there are two groups. */
-  readonly name: string;
-  readonly voters: readonly number[];
-  readonly agreeing: readonly number[];
-  readonly majority: number;
-}
-
-/**
- * Counts servers as a candidate or a leader does: by its own configuration, without learners, and separately for C-old and C-new
- * during joint consensus (§6).
- */
-export function countAgreement(
-  servers: readonly ServerState[],
-  counterId: number,
-  ids: readonly number[],
-): readonly Count[] {
-  const groups = servers.find(({ id }) => id === counterId)?.voterGroups ?? [servers.map(({ id }) => id)];
-  return groups.map((voters, i) => ({
-    name: groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new',
-    voters,
-    agreeing: ids.filter((id) => voters.includes(id)),
-    majority: Math.floor(voters.length / 2) + 1,
-  }));
+/** Returns the groups of voters in which a server needs a majority, by name. Only those of joint consensus (§6) have a name. */
+export function listVoterGroups(servers: readonly ServerState[], id: number): [string, readonly number[]][] {
+  const groups = servers.find((each) => each.id === id)?.voterGroups ?? [servers.map((each) => each.id)];
+  return groups.map((members, i) => [groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new', members]);
 }
 
 /**
@@ -68,9 +47,12 @@ export function countAgreement(
  */
 export function Votes(props: { tallies: readonly Tally[]; servers: readonly ServerState[] }): ReactNode {
   const rows = props.tallies.flatMap(({ term, candidate, voters }) =>
-    countAgreement(props.servers, candidate, [...voters]).map((count) => ({ term, candidate, count })),
+    listVoterGroups(props.servers, candidate).map(([name, members]) => {
+      const votes = [...voters].filter((id) => members.includes(id));
+      return { term, candidate, name, members, votes, majority: Math.floor(members.length / 2) + 1 };
+    }),
   );
-  const majorities = new Set(rows.map(({ count }) => `${count.majority} of ${count.voters.length}`));
+  const majorities = new Set(rows.map(({ majority, members }) => `${majority} of ${members.length}`));
   return (
     <>
       <h2>
@@ -78,13 +60,13 @@ export function Votes(props: { tallies: readonly Tally[]; servers: readonly Serv
       </h2>
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>
-          {rows.map(({ term, candidate, count: { name, voters, agreeing, majority } }, row) => (
+          {rows.map(({ term, candidate, name, members, votes, majority }, row) => (
             <tr key={row} style={createTermStyle(term)}>
               <td>{term !== rows[row - 1]?.term && <Term term={term} />}</td>
               <th scope="row">{`n${candidate} ${name}`.trim()}</th>
-              {voters.map((_, column) => (
+              {members.map((_, column) => (
                 <td key={column} className={column === majority - 1 ? 'majority' : undefined}>
-                  <div>{column < agreeing.length && `n${agreeing[column]}`}</div>
+                  <div>{column < votes.length && `n${votes[column]}`}</div>
                 </td>
               ))}
             </tr>

@@ -63,9 +63,10 @@ export class SimNode {
     return this.#node;
   }
 
-  /** Whether the node can be read without touching its disk. Reading the disk could trigger a fault, and so change the run. */
-  get isStoreInMemory(): boolean {
-    return this.#lastStart?.settings.storage.kind === 'memory';
+  /** Returns {@link dumpKeyValues}, or undefined if that would read the disk, which could trigger a fault and change the run. */
+  peekKeyValues(keysMax: number): string | undefined {
+    if (this.#lastStart?.settings.storage.kind !== 'memory') return undefined;
+    return this.#node === undefined ? '' : this.dumpKeyValues(keysMax);
   }
 
   /** Returns the keys and values of the running node as one string. A `…` stands for all keys after the first `keysMax`. */

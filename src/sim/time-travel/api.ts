@@ -79,10 +79,7 @@ export interface RunSetup {
    * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
    */
   readonly timeoutOrder: readonly number[];
-  /**
-   * If this is given, the nodes follow the Raft paper apart from the listed extensions, and restart without their commit index.
-   * By default they behave as in the real store.
-   */
+  /** If set, the nodes follow the Raft paper (see `restoresCommit`), apart from these extensions. Default: as the real store. */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
   readonly mutantName?: string;

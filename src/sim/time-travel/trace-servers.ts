@@ -57,6 +57,7 @@ export class ServerTracer {
         status,
         membership,
         faults: listFaults(node),
+        stateMachine: this.#host.node(id).peekKeyValues(STATE_MACHINE_KEYS_MAX),
         ...this.#readRaftState(node, cached, received),
       } as const;
       const state = reuseUnchanged(cached?.state, newState);
@@ -103,7 +104,6 @@ export class ServerTracer {
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
       trustsLeaderUntilMs: leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
       lostLog: observation.lostLog,
-      stateMachine: simNode.isStoreInMemory ? simNode.dumpKeyValues(STATE_MACHINE_KEYS_MAX) : undefined,
     };
   }
 }

@@ -25,10 +25,7 @@ export interface ServerState {
    * During joint consensus (§6), a `joining` server is a voter only in C-new, and a `leaving` server is a voter only in C-old.
    */
   readonly membership: 'voter' | 'learner' | 'joining' | 'leaving' | 'none';
-  /**
-   * The voters of the newest configuration in this server's log. During joint consensus there are two groups, C-old and C-new.
-   * It is undefined in the lab, where all servers vote.
-   */
+  /** The voters in this server's configuration: one group, or C-old and C-new. It is undefined in the lab, where all vote. */
   readonly voterGroups?: readonly (readonly number[])[];
   readonly currentTerm: number;
   readonly votedFor: number | undefined;
@@ -40,10 +37,7 @@ export interface ServerState {
   readonly log: readonly LogEntry[];
   readonly commitIndex: number;
   readonly lastApplied: number;
-  /**
-   * The first keys of the state machine with their values, such as `x=1 y=2`. It is undefined if the state machine cannot be
-   * observed, as in the lab or after a crash.
-   */
+  /** The first keys of the state machine, such as `x=1 y=2`. It is undefined in the lab, and if the keys are stored on disk. */
   readonly stateMachine?: string | undefined;
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {

@@ -72,6 +72,12 @@ test('a restarted server knows only its snapshot to be committed, until a leader
   ]);
 });
 
+test('the state machines are shown as lost when all servers are down', async () => {
+  const player = await openPlayer('free');
+  await player.runCommand('power cut');
+  expect(drawLogs([getFrame(player)], 0).get(1)?.stateMachine).toBe('lost');
+});
+
 test.each(['set x 1', 'get x'])(
   '"%s" gets a note on redirection at a follower, but not at the leader',
   async (request) => {
