@@ -60,7 +60,7 @@ export function Logs(props: LogsProps): ReactNode {
       </h2>
       <div className="logs-scroll">
         <table
-          className={`logs ${sizeClass} ${columns.length > 3 ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
+          className={`logs ${sizeClass} ${columns.length > 3 || hasStateMachines ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
           <Heading {...{ columns, hasStateMachines }} onExpand={() => setExpanded(true)} />
