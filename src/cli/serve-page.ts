@@ -1,7 +1,8 @@
 /** Serves the web page with the Raft tour and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
 import { renderUnicodeCompact } from 'uqr';
+import { isLoopbackUrl } from '../demo/lessons/classroom.ts';
 import { PageServer } from '../demo/web/server/page-server.ts';
-import { isLoopback, parseHost } from './addresses.ts';
+import { parseHost } from './addresses.ts';
 import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, awaitStart } from './failure.ts';
@@ -11,13 +12,14 @@ import { watchForStop } from './show-cluster.ts';
 export const PAGE_SERVER_OPTIONS: Options = {
   '--host HOST': 'Address to listen on (default 127.0.0.1; use 0.0.0.0 to let other machines connect)',
   '--port PORT': 'Port to listen on (default 9080, or the next free one)',
-  '--name NAME': 'Another host name that browsers may use, such as that of a proxy',
+  '--name NAME':
+    'The host name at which students reach the page, or the whole URL of a proxy, such as https://hub.example.edu/raft/',
 };
 
 /**
  * Serves the page until the user stops the program.
  *
- * @param fragment a URL fragment that makes the link open a teacher's own level instead of the start page
+ * @param fragment a URL fragment that makes the page open a teacher's own level instead of the start page
  * @returns the exit code
  */
 export async function servePage(args: Args, context: Context, fragment?: string): Promise<number> {
@@ -25,26 +27,28 @@ export async function servePage(args: Args, context: Context, fragment?: string)
   const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
   const port = args.integer('port', { min: 0, max: 65_535 }, undefined);
   const nameOption = args.text('name');
-  const name = nameOption && parseHost(nameOption, 'Option --name');
-  const server = await awaitStart(PageServer.start({ host, port, name }));
+  const isUrl = nameOption !== undefined && /^https?:\/\/[^#]+$/.test(nameOption) && URL.canParse(nameOption);
+  const name = nameOption === undefined || isUrl ? nameOption : parseHost(nameOption, 'Option --name');
+  const server = await awaitStart(PageServer.start({ host, port, name, fragment }));
   const { stopped, release } = watchForStop(context);
   try {
-    const [address, ...otherAddresses] = server.urls;
-    const link = fragment === undefined ? address : `${address}#${fragment}`;
+    const { studentUrl, urls } = server;
+    const suffix = fragment === undefined ? '' : `#${fragment}`;
+    const link = studentUrl + suffix;
     const teacherFragment = `#teacher=${server.teacherToken}`;
-    const teacherLink = address + teacherFragment;
-    const isForClassroom = name !== undefined || !isLoopback(host);
+    const teacherLink = urls[0] + teacherFragment;
+    const isForClassroom = !isLoopbackUrl(studentUrl);
     if (args.has('json')) {
       out.json({ link, teacherLink });
     } else {
-      if (out.isTty && !isLoopback(host)) out.write(drawQrCode(address));
+      if (out.isTty && isForClassroom) out.write(drawQrCode(studentUrl));
       out.line(`${isForClassroom ? 'Students open' : 'Open'} ${link}`);
-      for (const other of otherAddresses) out.line(`Address on another network interface: ${other}`);
+      for (const url of urls)
+        if (url !== studentUrl && !isLoopbackUrl(url)) out.line(`Another address of this machine: ${url}`);
       if (isForClassroom) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
-      if (name !== undefined)
-        out.line(`To open the teacher's view through ${name}, append ${teacherFragment} to the page's address.`);
+      if (name !== undefined) out.line(`The same view at the students' address: ${studentUrl}${teacherFragment}`);
       out.line('Press Ctrl-C to stop the server.');
-      if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : link, context.env);
+      if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : urls[0] + suffix, context);
     }
     await stopped;
     return EXIT.ok;

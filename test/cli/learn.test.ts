@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { renderUnicodeCompact } from 'uqr';
 import { run } from '../../src/cli/main.ts';
 import { getOpenCommand } from '../../src/cli/open-browser.ts';
 import { type FakeContextOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
@@ -35,6 +36,39 @@ test("prints a QR code and the teacher's link for a classroom, even if there is 
   expect(text).toMatch(/^Students open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
   expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
 });
+
+test.each([
+  ['--name hub.example.edu', /^http:\/\/hub\.example\.edu\/$/],
+  ['--name laptop.example.edu --host 0.0.0.0', /^http:\/\/laptop\.example\.edu:\d+\/$/],
+  ['--name https://hub.example.edu/ann/9080/', /^https:\/\/hub\.example\.edu\/ann\/9080\/$/],
+])('with %s, the link for students and the QR code lead to that name', async (args, expectedLink) => {
+  const { text } = await startLearn(args.split(' '), { isTty: true, env: { BROWSER: 'none' } });
+  const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
+  expect(link).toMatch(expectedLink);
+  for (const line of renderUnicodeCompact(link, { border: 3 }).split('\n')) expect(text).toContain(line);
+});
+
+test.each([
+  ['none', undefined],
+  ['firefox', ['firefox', 'URL']],
+  ['"/my programs/firefox" --profile=\'a b\'', ['/my programs/firefox', '--profile=a b', 'URL']],
+  ['chromium --app=%s --kiosk', ['chromium', '--app=URL', '--kiosk']],
+  ['', ['open', 'URL']],
+])('with BROWSER=%s, the command that opens a link is %j', (browser, command) => {
+  expect(getOpenCommand('URL', 'darwin', { BROWSER: browser })).toEqual(command);
+});
+
+test.each(['no-such-browser', `"${process.execPath}" -e process.exit(3)`])(
+  'says that BROWSER=%s has failed, and keeps serving',
+  async (browser) => {
+    const context = createFakeContext({ isTty: true, env: { BROWSER: browser } });
+    const exitCode = run(['learn', '--port', '0'], context);
+    await expect.poll(() => context.errSink.text).toContain('could not open the page');
+    expect((await fetch(/http:.*/.exec(context.outSink.text)?.[0] ?? '')).status).toBe(200);
+    context.outSink.breakPipe();
+    expect(await exitCode).toBe(0);
+  },
+);
 
 test.runIf(process.platform === 'linux')('opens a browser only when run in a terminal', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-learn-'));

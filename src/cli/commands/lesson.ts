@@ -15,7 +15,7 @@ export const command: CliCommand = {
   name: 'lesson',
   positionals: ['[check|link]', '[FILE]'],
   description: [
-    'FILE: serves the page of "oxide-kv learn" until Ctrl-C, and opens your level in a browser. A lesson file defines one game level in about twenty lines of text; src/demo/lessons/README.md explains the format.',
+    'FILE: serves the page of "oxide-kv learn" until Ctrl-C, and opens your level in a browser, or with the program in BROWSER. A lesson file defines one game level in about twenty lines of text; src/demo/lessons/README.md explains the format.',
     'link FILE: prints a link to the page oxide-kv.html, with the level encoded in it. For a class, append its fragment ("#" and the rest) to the address that "oxide-kv learn" prints.',
     'check FILE: tests a level by playing it. The solution in the file must solve the level. That solution must fail if any one action is left out, and also if the Raft rule that the level disables is enabled again. The wrong attempts that the file lists must fail, too. A failed check names the line or the goal, and says why. The exit code is 0 if all checks pass, 1 if one fails, and 64 if the file is not a level; the error names the invalid line. FILE "-" is standard input.',
   ],

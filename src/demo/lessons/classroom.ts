@@ -1,4 +1,4 @@
-/** The progress that students' browsers report to the classroom server, and the counts that the teacher sees. */
+/** The progress that students' browsers report to the classroom server, the counts that the teacher sees, and the answers that the teacher has revealed. */
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Tour steps and levels are identified by the names that they have in URLs. */
@@ -23,6 +23,10 @@ export interface ClassSummary {
   readonly solvedCountByLesson: Counts;
   /** The votes for each answer, by the name of the question's step. */
   readonly votes: Record<string, Counts>;
+  /** The lessons whose answers the teacher has not revealed yet. */
+  readonly withheldLessons: readonly string[];
+  /** The URL that the server has printed for students, and whether it comes from `--name`. */
+  readonly address?: { readonly url: string; readonly isNamed: boolean };
 }
 
 /** This limit keeps the memory that a classroom uses within a few megabytes. */
@@ -65,9 +69,26 @@ function isValidChoice(name: string, key: string): boolean {
 export class Classroom {
   /** The students by their random ids, in the order in which they joined. */
   readonly #students: Map<string, ProgressReport & { readonly ipAddress: string }> = new Map();
+  readonly #teacherIds: Set<string> = new Set();
+  #withheldLessons: readonly string[] = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
+    question ? [name] : [],
+  );
+
+  /** Begins the class, and reveals answers for good. From now on, the browser with this id does not count as a student. */
+  recordTeacher(id: string, revealedLessons: readonly string[]): void {
+    this.#teacherIds.add(id);
+    this.#students.delete(id);
+    this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
+  }
+
+  /** Returns the lessons whose answers a browser must not show. Without a teacher there is no class, and nothing is withheld. */
+  listWithheldLessons(id: string): readonly string[] {
+    return this.#teacherIds.size === 0 || this.#teacherIds.has(id) ? [] : this.#withheldLessons;
+  }
 
   /** Records a report. Only a student's first answer to a question counts, and a solved level stays solved. */
   record(id: string, ipAddress: string, { currentLesson, solvedLessons, answers }: ProgressReport): void {
+    if (this.#teacherIds.has(id)) return;
     const previousReport = this.#students.get(id);
     this.#students.set(id, {
       ipAddress,
@@ -84,6 +105,7 @@ export class Classroom {
       openCountByLesson: {},
       solvedCountByLesson: {},
       votes: {},
+      withheldLessons: this.#withheldLessons,
     };
     for (const { currentLesson, solvedLessons, answers } of this.#students.values()) {
       increment(summary.openCountByLesson, currentLesson);
@@ -98,14 +120,25 @@ export class Classroom {
    * evicts only those fake students.
    */
   #evictStudent(): void {
-    const counts: Counts = {};
-    let [newestId, highestCount] = ['', 0];
-    for (const [id, { ipAddress }] of this.#students) {
-      const count = increment(counts, ipAddress);
-      if (count >= highestCount) [newestId, highestCount] = [id, count];
-    }
-    this.#students.delete(newestId);
+    const [id = ''] = findLargestGroup(this.#students, ([, { ipAddress }]) => ipAddress).at(-1) ?? [];
+    this.#students.delete(id);
   }
+}
+
+/** Returns the items of the IP address that has the most items, in their original order. */
+export function findLargestGroup<T>(items: Iterable<T>, getIpAddress: (item: T) => string): readonly T[] {
+  const counts: Counts = {};
+  let [largestAddress, highestCount] = ['', 0];
+  for (const item of items) {
+    const count = increment(counts, getIpAddress(item));
+    if (count >= highestCount) [largestAddress, highestCount] = [getIpAddress(item), count];
+  }
+  return [...items].filter((item) => getIpAddress(item) === largestAddress);
+}
+
+/** Whether a URL leads every machine to itself, so that it is of no use to students. */
+export function isLoopbackUrl(url: string): boolean {
+  return /^https?:\/\/(?:localhost|127\.[\d.]+|0\.0\.0\.0|\[::1\])[:/]/.test(url);
 }
 
 function increment(counts: Counts, key: string): number {

@@ -23,7 +23,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const [dialog, setDialog] = useState<DialogName>();
   const [lessonName, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
-  useClassroom(progress);
+  useClassroom(player, progress);
 
   const [diagram, setDiagramShown] = useDiagram(player, view);
   // Playing, stepping and seeking close the space-time diagram, because it is not animated.

@@ -1,18 +1,29 @@
 /** The browser's side of the classroom: a student's reports to the server, and the teacher's view for the projector. */
-import { type ReactNode, useEffect, useState } from 'react';
+import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
 import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
-import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
-import { type ClassSummary, type ProgressReport, encodeReport } from '../lessons/classroom.ts';
+import { FREE_PLAY_NAME, LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
+import { type ClassSummary, type ProgressReport, encodeReport, isLoopbackUrl } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';
+import type { Player } from './player.ts';
 import { getOrSetStoredValue } from './progress.ts';
 import { formatText } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
-const EMPTY_SUMMARY: ClassSummary = { studentCount: 0, openCountByLesson: {}, solvedCountByLesson: {}, votes: {} };
+const EMPTY_SUMMARY: ClassSummary = {
+  studentCount: 0,
+  openCountByLesson: {},
+  solvedCountByLesson: {},
+  votes: {},
+  withheldLessons: [],
+};
 const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
 const ACCESS_DENIED_TEXT = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
+const POLL_INTERVAL_MS = 1500;
+const REQUEST_TIMEOUT_MS = 5000;
+/** After this many failed requests in a row, the server counts as gone, and is asked less often. */
+const FAILURES_MAX = 10;
 
 /** All lessons (tour pages and levels), each with its kind and its number within that kind. */
 const NUMBERED_LESSONS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
@@ -31,19 +42,49 @@ function getStudentId(): string | undefined {
   return getOrSetStoredValue('student') ?? getOrSetStoredValue('student', digits.join(''));
 }
 
-/** Reports the student's progress whenever it changes, so neither a timer nor an open connection is needed. */
-export function useClassroom(report: ProgressReport): void {
-  const query = report.currentLesson === '' ? undefined : encodeReport(report);
+/**
+ * Sends a request whenever its URL changes, and repeats it after a failure and for as long as `shouldRepeat` says so. Returns
+ * the latest body, the number of failures since then, and whether the latest failure was a 403.
+ */
+function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boolean) {
+  const [state, setState] = useState<{ body?: T; failureCount: number; isDenied?: boolean }>({ failureCount: 0 });
+  const getDelayMs = useEffectEvent((body: T | undefined) => {
+    if (body !== undefined) return shouldRepeat(body) ? POLL_INTERVAL_MS : undefined;
+    return state.failureCount < FAILURES_MAX ? POLL_INTERVAL_MS : 4 * POLL_INTERVAL_MS;
+  });
   useEffect(() => {
-    if (!hasServer() || query === undefined) return undefined;
-    const url = `report?student=${getStudentId()}&${query}`;
-    // Every report is complete, so the next report makes up for a lost one.
-    const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
-    const listenerController = new AbortController();
-    for (const event of ['online', 'focus']) addEventListener(event, send, { signal: listenerController.signal });
-    send();
-    return () => listenerController.abort();
-  }, [query]);
+    let isCurrent = true;
+    const poll = async (): Promise<void> => {
+      if (!isCurrent || url === undefined) return;
+      const options = { method: 'PUT', keepalive: true, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
+      const response = await fetch(`${url}&student=${getStudentId()}`, options).catch(() => undefined);
+      const body: T | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
+      if (!isCurrent) return;
+      if (body !== undefined) setState({ body, failureCount: 0 });
+      else setState((old) => ({ ...old, failureCount: old.failureCount + 1, isDenied: response?.status === 403 }));
+      const delayMs = getDelayMs(body);
+      if (delayMs !== undefined) setTimeout(() => void poll(), delayMs);
+    };
+    void poll();
+    return () => void (isCurrent = false);
+  }, [url]);
+  return state;
+}
+
+/** Reports the student's progress whenever it changes, and tells the player whether the answer to the question is withheld. */
+export function useClassroom(player: Player, report: ProgressReport): void {
+  const { currentLesson, answers } = report;
+  const url = hasServer() && currentLesson !== '' ? `report?${encodeReport(report)}` : undefined;
+  const { body, failureCount } = usePolling<readonly string[]>(url, (lessons) => lessons.includes(currentLesson));
+  // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any more.
+  const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(currentLesson)?.question !== undefined;
+  const isWithheld = (body?.includes(currentLesson) ?? mayBeWithheld) && failureCount < FAILURES_MAX;
+  // A student who comes back to an open question finds the vote that counts.
+  const vote = isWithheld && body !== undefined ? answers.get(currentLesson) : undefined;
+  useEffect(() => {
+    player.setAnswerWithheld(isWithheld);
+    if (vote !== undefined) void player.predict(vote);
+  }, [player, currentLesson, isWithheld, vote]);
 }
 
 /** Whether the URL requests the teacher's view. */
@@ -53,36 +94,32 @@ export function isTeacherUrl(): boolean {
 
 /** Shows how to join, and either the progress of the class or its votes on one question. */
 export function TeacherView(): ReactNode {
-  const [summary, setSummary] = useState(EMPTY_SUMMARY);
-  const [problem, setProblem] = useState<string>();
   const [chosenLesson, setChosenLesson] = useState<NumberedLesson>();
-  useEffect(() => {
-    const token = getOrSetStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
-    // The token is removed from the address bar, where the class could read it on the projector.
-    history.replaceState(null, '', '#teacher');
-    const source = new EventSource(`class?token=${token}`);
-    source.addEventListener('open', () => setProblem(undefined));
-    source.addEventListener('message', ({ data }: MessageEvent<string>) => setSummary(JSON.parse(data)));
-    // The browser reconnects by itself unless the server has rejected the request.
-    source.addEventListener('error', () =>
-      setProblem(source.readyState === source.CLOSED ? ACCESS_DENIED_TEXT : CONNECTION_LOST_TEXT),
-    );
-    return () => source.close();
-  }, []);
-  const joinUrl = location.origin + location.pathname;
+  const [revealedLessons, setRevealedLessons] = useState<readonly string[]>([]);
+  const token = getOrSetStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
+  // The token is removed from the address bar, where the class could read it on the projector.
+  useEffect(() => history.replaceState(null, '', '#teacher'), []);
+  const url = [`class?token=${token}`, ...revealedLessons].join('&reveal=');
+  const { body: summary = EMPTY_SUMMARY, failureCount, isDenied } = usePolling<ClassSummary>(url, () => true);
+  const joinUrl = chooseJoinUrl(summary);
   return (
     <div className="teacher">
       <section className="teacher-join" aria-label="Join the class">
         <h1>Join the class</h1>
         <QrCode text={joinUrl} />
-        <a href={joinUrl} target="_blank" rel="noreferrer">
+        {/* Only at the address of this view does the server recognize the teacher's browser. */}
+        <a href={location.pathname} target="_blank" rel="noreferrer">
           {joinUrl.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
           <b>{summary.studentCount} joined</b>, {summary.openCountByLesson[FREE_PLAY_NAME] ?? 0} in free play or on
           another page
         </p>
-        {problem !== undefined && <p role="alert">{problem}</p>}
+        {isLoopbackUrl(joinUrl) && <p>Only this machine can open this address. For a class, add --host 0.0.0.0.</p>}
+        {failureCount > 0 && <p role="alert">{isDenied ? ACCESS_DENIED_TEXT : CONNECTION_LOST_TEXT}</p>}
+        {summary.withheldLessons.length > 0 && (
+          <button onClick={() => setRevealedLessons(summary.withheldLessons)}>Stop withholding answers</button>
+        )}
       </section>
       <main>
         <select
@@ -100,11 +137,25 @@ export function TeacherView(): ReactNode {
             <Progress kind="Level" summary={summary} />
           </div>
         ) : (
-          <Poll key={chosenLesson.name} lesson={chosenLesson} summary={summary} />
+          <Poll
+            lesson={chosenLesson}
+            summary={summary}
+            onReveal={() => setRevealedLessons([...revealedLessons, chosenLesson.name])}
+          />
         )}
       </main>
     </div>
   );
+}
+
+/**
+ * Prefers the address of this view, which includes the scheme, port and path of a proxy. The server's address is better if this
+ * view was opened on loopback, or at another host than that of `--name`.
+ */
+function chooseJoinUrl({ address }: ClassSummary): string {
+  const ownUrl = location.origin + location.pathname;
+  if (address === undefined || new URL(address.url).hostname === location.hostname) return ownUrl;
+  return address.isNamed || isLoopbackUrl(ownUrl) ? address.url : ownUrl;
 }
 
 function QrCode({ text }: { text: string }): ReactNode {
@@ -145,10 +196,11 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
   );
 }
 
-/** Shows the votes on one question. The right answer is not marked until the teacher reveals it. */
-function Poll({ lesson, summary }: { lesson: NumberedLesson; summary: ClassSummary }): ReactNode {
+/** Shows the votes on one question. Neither this view nor the students' pages show the right answer until the teacher reveals it. */
+function Poll(props: { lesson: NumberedLesson; summary: ClassSummary; onReveal: () => void }): ReactNode {
+  const { lesson, summary, onReveal } = props;
   const { text, choices, correctKey } = defined(lesson.question, 'question');
-  const [isRevealed, setRevealed] = useState(false);
+  const isRevealed = summary !== EMPTY_SUMMARY && !summary.withheldLessons.includes(lesson.name);
   const votes = summary.votes[lesson.name] ?? {};
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
   return (
@@ -169,8 +221,8 @@ function Poll({ lesson, summary }: { lesson: NumberedLesson; summary: ClassSumma
       </ul>
       <p aria-live="polite">{isRevealed && formatText(lesson.explanation)}</p>
       <div className="actions">
-        <button className="primary" onClick={() => setRevealed(!isRevealed)}>
-          {isRevealed ? 'Hide the answer' : 'Reveal the answer'}
+        <button className="primary" disabled={isRevealed} onClick={onReveal}>
+          Reveal the answer
         </button>
         <a className="button" href={`#${lesson.name}`} target="_blank" rel="noreferrer">
           Open the cluster

@@ -31,7 +31,10 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint = isDone || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
-  const text = isDone && explanation !== '' ? explanation : lesson.text;
+  const solvedText = view.isAnswerWithheld
+    ? 'The explanation appears when your teacher reveals the answer.'
+    : explanation;
+  const text = isDone && explanation !== '' ? solvedText : lesson.text;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
   const hasTools = !isDiagramShown && (kind === 'free' || (kind === 'level' && !isDone));
   return (
@@ -99,7 +102,11 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
  * correct choice.
  */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
-  const { answer, isSolved } = view;
+  const { answer, isAnswerWithheld } = view;
+  const isSolved = view.isSolved && !isAnswerWithheld;
+  const waitingText = isAnswerWithheld
+    ? 'Your teacher will reveal the answer. You can wait here, or go on.'
+    : 'The run will show whether you are right.';
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
   const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
@@ -112,9 +119,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
           <span>{formatText(choice)}</span>
         </button>
       ))}
-      <small role="status">
-        {answer !== undefined && formatText(isSolved ? verdict : 'The run will show whether you are right.')}
-      </small>
+      <small role="status">{answer !== undefined && formatText(isSolved ? verdict : waitingText)}</small>
     </div>
   );
 }
@@ -169,7 +174,8 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
         next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
       return [forwardButton, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
-    if (lesson.question !== undefined && view.answer === undefined) return [['Skip', next ?? FREE_PLAY_NAME], ...back];
+    if (lesson.question !== undefined && (view.answer === undefined || view.isAnswerWithheld))
+      return [[view.answer === undefined ? 'Skip' : 'Next', next ?? FREE_PLAY_NAME], ...back];
     const command = !isPlaying && moveCount === 0 ? lesson.solution.find(actsOnCluster) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }

@@ -25,7 +25,7 @@ function readFragment(): string {
 function openCurrentUrl(): void {
   if (isTeacherUrl()) {
     player.setPlaying(false);
-    root.render(<TeacherView />);
+    root.render(<TeacherView key={location.hash} />);
     return;
   }
   const fragment = readFragment();

@@ -49,6 +49,8 @@ export interface PlayerView {
   readonly hintCount: number;
   /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
+  /** Whether a teacher has yet to reveal the correct answer. Until then, a tour page does not play its script. */
+  readonly isAnswerWithheld: boolean;
   /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
   /** The message at which playback has stopped, because the lesson is about it. The page selects that message. */
@@ -93,6 +95,7 @@ export class Player {
     moveCount: 0,
     hintCount: 0,
     answer: undefined,
+    isAnswerWithheld: false,
   };
   readonly #listeners: Set<() => void> = new Set();
   #run: Run | undefined;
@@ -192,6 +195,13 @@ export class Player {
       this.#tourScript = { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
       this.#showLatestState(run, { answer, isPlaying: true });
     });
+  }
+
+  /** Withholds or reveals the correct answer. A tour page that has waited for the teacher then plays its script. */
+  setAnswerWithheld(isAnswerWithheld: boolean): void {
+    const wasWaiting = this.view.isAnswerWithheld && this.#tourScript !== undefined && !this.view.isSolved;
+    this.#update({ isAnswerWithheld });
+    if (wasWaiting && !isAnswerWithheld) this.setPlaying(true);
   }
 
   /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */
@@ -343,6 +353,7 @@ export class Player {
   async #advanceTourScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
     if (this.#tourScript === undefined && lesson.question !== undefined)
       return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
+    if (this.view.isAnswerWithheld) return this.#update({ isPlaying: false });
     this.#tourScript ??= { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
     const [action, ...actions] = this.#tourScript.actions;
     if (action?.kind === 'runFor') {

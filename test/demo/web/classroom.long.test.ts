@@ -11,6 +11,7 @@ const TOUR_PAGE_INDEX = TOUR.findIndex(({ question }) => question !== undefined)
 const TOUR_PAGE_NAME = `tour-${TOUR_PAGE_INDEX + 1}`;
 const QUESTION = defined(at(TOUR, TOUR_PAGE_INDEX).question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
+const VERDICT = /Your prediction was right|The answer is:/;
 
 async function clickChoice(student: Page, index: number): Promise<void> {
   await student.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
@@ -63,6 +64,13 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await expect.poll(readVotes).toEqual(expectedVotes);
     expect(await votesRegion.innerText()).not.toContain('Correct');
 
+    // A student who comes back finds the vote, can go on, and sees no run.
+    await ann.reload();
+    await ann.getByText('Your teacher will reveal').waitFor();
+    await ann.getByRole('button', { name: 'Next', exact: true }).waitFor();
+    expect(await ann.locator('.app').getAttribute('data-solved')).toBe('false');
+    await ann.getByRole('button', { name: 'Play', exact: true }).waitFor();
+
     // Even a browser that has forgotten its first answer cannot vote again.
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
     await ben.reload();
@@ -75,6 +83,35 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
     const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
+    await ann.getByText(VERDICT).waitFor();
+  });
+
+  test('a passing error loses neither a vote nor a reveal, and does not blame the link', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByLabel('Question').selectOption(TOUR_PAGE_NAME);
+    const student = await openPage(TOUR_PAGE_NAME);
+    await teacher.getByText('1 joined').waitFor();
+    await student.route(/report\?/, (route) => route.fulfill({ status: 502 }), { times: 2 });
+    await clickChoice(student, 0);
+    await teacher.getByText('1 of 1 have answered').waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
+    await teacher.route(/reveal=/, (route) => route.fulfill({ status: 502 }), { times: 1 });
+    await teacher.getByRole('button', { name: 'Stop withholding answers' }).click();
+    await teacher.getByRole('alert').getByText('does not respond').waitFor();
+    await student.getByText(VERDICT).waitFor();
+  });
+
+  test('a student gets the answer if the server has gone', async () => {
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    const student = await openPage(TOUR_PAGE_NAME);
+    // A fake clock shortens the pauses between the retries.
+    await student.clock.install();
+    await clickChoice(student, 0);
+    await student.getByText('Your teacher will reveal').waitFor();
+    await server.close();
+    const readVerdictCount = (): Promise<number> =>
+      student.clock.fastForward(1500).then(() => student.getByText(VERDICT).count());
+    await expect.poll(readVerdictCount).toBe(1);
   });
 
   test('the teacher sees how many students are playing a level, and how many have solved it', async () => {

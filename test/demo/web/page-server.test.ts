@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
-import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { LESSONS_BY_NAME } from '../../../src/demo/lessons/lesson-names.ts';
@@ -18,7 +17,7 @@ const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
 const { name: TOUR_PAGE_NAME, keys } = at(QUESTIONS, 0);
 const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
 const LEVEL_NAME = at(LEVELS, 0).name;
-const [ANN, BEN] = ['a'.repeat(32), 'b'.repeat(32)];
+const [ANN, BEN, TEACHER] = ['a'.repeat(32), 'b'.repeat(32), 'c'.repeat(32)];
 let server: PageServer;
 
 beforeEach(async () => {
@@ -39,20 +38,12 @@ async function getStatus(...args: Parameters<typeof send>): Promise<number | und
   return (await send(...args)).resume().statusCode;
 }
 
-async function* watchSummaries(): AsyncGenerator<unknown, void> {
-  const input = await send('GET', `class?token=${server.teacherToken}`);
-  const lines = createInterface({ input });
-  try {
-    for await (const line of lines) if (line !== '') yield JSON.parse(line.slice('data: '.length));
-  } finally {
-    lines.close();
-    input.destroy();
-  }
+async function put(path: string): Promise<unknown> {
+  return JSON.parse(await text(await send('PUT', path)));
 }
 
-async function readSummary(): Promise<unknown> {
-  for await (const summary of watchSummaries()) return summary;
-  return undefined;
+function readSummary(query = ''): Promise<unknown> {
+  return put(`class?token=${server.teacherToken}&student=${TEACHER}${query}`);
 }
 
 test('serves the page with the attribute that enables classroom reports', async () => {
@@ -75,22 +66,42 @@ test('counts only the first answer of each student, and remembers the solved lev
     openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
     votes: { [TOUR_PAGE_NAME]: { [FIRST_CHOICE]: 2 } },
+    withheldLessons: QUESTIONS.map(({ name }) => name),
+    address: { url: 'http://hub.school.example/', isNamed: true },
   });
 });
 
-test('notifies the teacher of a new report', async () => {
-  const summaries = watchSummaries();
-  expect((await summaries.next()).value).toMatchObject({ studentCount: 0 });
-  await getStatus('PUT', `report?student=${ANN}&place=free`);
-  expect((await summaries.next()).value).toMatchObject({ studentCount: 1 });
-  await summaries.return();
+test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {
+  const names = QUESTIONS.map(({ name }) => name);
+  expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${TOUR_PAGE_NAME}`)).toBe(403);
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual([]);
+  await readSummary();
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual(names);
+  expect(await put(`report?student=${TEACHER}&place=free`)).toEqual([]);
+  await readSummary(`&reveal=${TOUR_PAGE_NAME}`);
+  await readSummary();
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual(names.slice(1));
+});
+
+test("does not count the teacher's browser, whether it reports before or after it opens the teacher's view", async () => {
+  await put(`report?student=${TEACHER}&place=free`);
+  expect(await readSummary()).toMatchObject({ studentCount: 0 });
+  await put(`report?student=${TEACHER}&place=free`);
+  await put(`report?student=${ANN}&place=free`);
+  expect(await put(`class?token=${server.teacherToken}&student=${BEN}`)).toMatchObject({ studentCount: 1 });
+});
+
+test("the address without a fragment, which the QR codes contain, opens the teacher's own level", async () => {
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: 0, fragment: 'level=abc' });
+  expect(await (await fetch(server.studentUrl)).text()).toContain('<div id="root" data-address="level=abc"');
 });
 
 test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
   const report = { currentLesson: LEVEL_NAME, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
-  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(204);
+  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(200);
 });
 
 test('rejects hostile requests, which change nothing', async () => {
@@ -111,9 +122,9 @@ test('rejects hostile requests, which change nothing', async () => {
     [404, 'POST', validPath],
     [404, 'OPTIONS', validPath],
     [404, 'GET', '..%2fpackage.json'],
-    [403, 'GET', 'class'],
-    [403, 'GET', `class?token=${'0'.repeat(32)}`],
-    [403, 'GET', `class?token=${'%C3%A9'.repeat(32)}`],
+    [403, 'PUT', 'class'],
+    [403, 'PUT', `class?token=${'0'.repeat(32)}`],
+    [403, 'PUT', `class?token=${'%C3%A9'.repeat(32)}`],
   ];
   for (const [status, ...args] of cases)
     expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
@@ -148,32 +159,37 @@ async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Prom
   server = await PageServer.start({ host: '127.0.0.1', port: 0 }, limits);
 }
 
-async function openSocket(): Promise<Socket> {
-  const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
+async function openSocket(localAddress = '127.0.0.1'): Promise<Socket> {
+  const socket = connect({ port: Number(new URL(server.urls[0]).port), host: '127.0.0.1', localAddress });
   onTestFinished(() => void socket.destroy());
   await once(socket, 'connect');
   // The server may reset a connection that it ends.
   return socket.on('error', () => undefined).resume();
 }
 
-test('rejects connections beyond its limit, until one closes', async () => {
+test('at its limit, closes the oldest idle connection to serve a student at the same address', async () => {
   await restartWith({ connectionsMax: 2 });
   const [first, second] = [await openSocket(), await openSocket()];
-  await expect(getStatus('GET', '')).rejects.toThrow(/ECONNRESET|EPIPE|hang up/);
-  first.destroy();
-  await expect.poll(() => getStatus('GET', '')).toBe(200);
+  expect(await getStatus('GET', '')).toBe(200);
+  await expect.poll(() => first.closed).toBe(true);
   expect(second.closed).toBe(false);
 });
 
-test("closes an idle connection, but not the teacher's stream", async () => {
-  await restartWith({ idleMs: 300, headersMs: 200_000 });
-  const summaries = watchSummaries();
-  await summaries.next();
+// Only Linux has more than one loopback address by default.
+test.runIf(process.platform === 'linux')('an address that opens many connections loses only its own', async () => {
+  await restartWith({ connectionsMax: 4 });
+  const student = await openSocket();
+  const flood: Socket[] = [];
+  for (let i = 0; i < 10; i++) flood.push(await openSocket('127.0.0.9'));
+  await expect.poll(() => flood.filter(({ closed }) => !closed).length).toBe(3);
+  expect(student.closed).toBe(false);
+  expect(await getStatus('GET', '')).toBe(200);
+});
+
+test('closes an idle connection', async () => {
+  await restartWith({ idleMs: 50, headersMs: 200_000 });
   const idleSocket = await openSocket();
   await expect.poll(() => idleSocket.closed).toBe(true);
-  await getStatus('PUT', `report?student=${ANN}&place=free`);
-  expect((await summaries.next()).value).toMatchObject({ studentCount: 1 });
-  await summaries.return();
 });
 
 test('closes a connection that sends its request headers too slowly', async () => {

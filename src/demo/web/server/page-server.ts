@@ -1,21 +1,22 @@
 /**
  * The HTTP server of `oxide-kv learn`. It trusts no client, reads no request body, and has three routes:
  *
- *     GET /                      the page
- *     PUT /report?student=ID&…   a student's progress (see `encodeReport`)
- *     GET /class?token=TOKEN     an event stream of `ClassSummary`, for the teacher
+ *     GET /                                       the page
+ *     PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns the withheld lessons
+ *     PUT /class?token=TOKEN&student=ID&reveal=…  takes the lessons that the teacher reveals, returns a `ClassSummary`
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
-import { isIPv4 } from 'node:net';
+import { isIPv4, type Socket } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
+import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
-import { Classroom, parseReport } from '../../lessons/classroom.ts';
+import { Classroom, findLargestGroup, isLoopbackUrl, parseReport } from '../../lessons/classroom.ts';
 
 /** If the default port is in use, the server takes the next free one. */
 const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
@@ -25,9 +26,8 @@ const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>
   idleMs: 20_000,
   headersMs: 10_000,
 };
-const KEEP_ALIVE_MS = 20_000;
-/** Reports that arrive within this time share one update of the teacher's view. */
-const UPDATE_DELAY_MS = 200;
+/** Node.js queues only 511 new connections by default, and the kernel drops those of students while a flood fills the queue. */
+const BACKLOG = 4096;
 
 /**
  * These headers are sent with every response, so that no other site can read or embed the page. The page's own content security
@@ -45,36 +45,37 @@ export interface PageServerOptions {
   readonly host: string;
   /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089. */
   readonly port: number | undefined;
-  /** An additional host name that the server accepts in the `Host` header, such as the name of a proxy. */
+  /** The host name or the whole URL at which students reach the server. The server accepts its host in the `Host` header. */
   readonly name?: string | undefined;
+  /** The URL fragment of the level that the page opens if its address has no fragment. */
+  readonly fragment?: string | undefined;
 }
 
 export class PageServer {
   /** The URLs of the page. A server that listens on all interfaces has one for each network. */
   readonly urls: readonly [string, ...string[]];
+  /** The URL to announce to students. */
+  readonly studentUrl: string;
   /** The secret that opens the teacher's view. */
   readonly teacherToken: string = randomBytes(16).toString('hex');
   readonly #server: Server;
   readonly #hostNames: ReadonlySet<string>;
   readonly #gzippedPage: Uint8Array;
   readonly #classroom: Classroom = new Classroom();
-  readonly #teacherStreams: Set<ServerResponse> = new Set();
-  #updateTimer: NodeJS.Timeout | undefined;
+  readonly #isNamed: boolean;
 
-  private constructor(server: Server, html: string, { host, name = host }: PageServerOptions) {
+  private constructor(server: Server, html: string, { host, name, fragment = '' }: PageServerOptions) {
+    this.urls = listUrls(server, host);
+    this.studentUrl = name === undefined ? this.urls[0] : resolveName(name, this.urls[0]);
+    this.#isNamed = name !== undefined;
     const machineName = hostname().toLowerCase();
-    this.#hostNames = new Set([
-      'localhost',
-      machineName,
-      `${machineName}.local`,
-      host.toLowerCase(),
-      name.toLowerCase(),
-    ]);
+    const publicName = new URL(this.studentUrl).hostname;
+    this.#hostNames = new Set(['localhost', machineName, `${machineName}.local`, host.toLowerCase(), publicName]);
     // The page sends progress reports only if it has this attribute. A copy that is opened from disk or from another web server
     // therefore makes no requests.
-    this.#gzippedPage = gzipSync(html.replace('<html', '<html data-classroom'));
+    const page = html.replace('<html', '<html data-classroom');
+    this.#gzippedPage = gzipSync(page.replace('<div id="root"', `$& data-address="${fragment}"`));
     this.#server = server;
-    this.urls = listUrls(server, host);
     server.on('request', (request, response) => this.#respond(request, response));
   }
 
@@ -90,11 +91,11 @@ export class PageServer {
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
       const server = createServer(httpOptions).setTimeout(idleMs);
-      server.maxConnections = connectionsMax;
+      limitConnections(server, connectionsMax);
       try {
         // The error listener is never removed, because later errors affect only one connection and must not end the process.
         await new Promise<void>((resolve, fail) => {
-          server.on('error', fail).listen(port, options.host, resolve);
+          server.on('error', fail).listen(port, options.host, BACKLOG, resolve);
         });
         return new PageServer(server, html, options);
       } catch (error) {
@@ -109,7 +110,6 @@ export class PageServer {
 
   /** Ends every connection and stops listening. */
   async close(): Promise<void> {
-    clearTimeout(this.#updateTimer);
     this.#server.closeAllConnections();
     await new Promise((resolve) => {
       this.#server.close(resolve);
@@ -130,10 +130,10 @@ export class PageServer {
       }
       case 'PUT /report':
         return this.#acceptReport(query, socket.remoteAddress ?? '', response);
-      case 'GET /class':
-        return this.#streamSummaries(query, response);
+      case 'PUT /class':
+        return this.#acceptTeacher(query, response);
       default:
-        return reject(response, 404, `The page is at ${this.urls[0]}`);
+        return reject(response, 404, `The page is at ${this.studentUrl}`);
     }
   }
 
@@ -143,31 +143,33 @@ export class PageServer {
     if (!/^[\da-f]{32}$/.test(id) || report === undefined)
       return reject(response, 400, 'This report is invalid. Reload the page');
     this.#classroom.record(id, remoteAddress, report);
-    this.#updateTimer ??= setTimeout(() => {
-      this.#updateTimer = undefined;
-      for (const teacher of this.#teacherStreams) this.#sendSummary(teacher);
-    }, UPDATE_DELAY_MS);
-    return void response.writeHead(204, HEADERS).end();
+    return sendJson(response, this.#classroom.listWithheldLessons(id));
   }
 
-  #streamSummaries(query: URLSearchParams, response: ServerResponse): void {
+  #acceptTeacher(query: URLSearchParams, response: ServerResponse): void {
     const [requestToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
     if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
-    // The stream is silent while no student reports anything, so TCP keep-alive replaces the idle timeout.
-    response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
-    // `X-Accel-Buffering` stops proxies from buffering.
-    response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' });
-    response.on('close', () => this.#teacherStreams.delete(response));
-    response.on('drain', () => this.#sendSummary(response));
-    this.#teacherStreams.add(response);
-    return this.#sendSummary(response);
+    this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
+    const address = { url: this.studentUrl, isNamed: this.#isNamed };
+    return sendJson(response, { ...this.#classroom.summarize(), address });
   }
+}
 
-  /** Sends the current summary. A slow browser skips summaries, and gets the newest one when its connection drains. */
-  #sendSummary(teacher: ServerResponse): void {
-    if (!teacher.writableNeedDrain) teacher.write(`data: ${JSON.stringify(this.#classroom.summarize())}\n\n`);
-  }
+/**
+ * Makes room for each connection beyond the limit by closing an old one of the address that has the most. A limit per address
+ * would not do, because a whole class may share its address with a hostile machine, behind a NAT or a proxy.
+ */
+function limitConnections(server: Server, connectionsMax: number): void {
+  const sockets = new Set<Socket>();
+  server.on('connection', (socket: Socket) => {
+    sockets.add(socket.on('close', () => sockets.delete(socket)));
+    if (sockets.size <= connectionsMax) return;
+    const group = findLargestGroup(sockets, ({ remoteAddress = '' }) => remoteAddress);
+    // Downloads are spared if possible, and so is the newer half, whose requests may still be on their way.
+    const evicted = group.find(({ writableLength }, i) => writableLength === 0 && i < group.length / 2) ?? at(group, 0);
+    sockets.delete(evicted.destroy());
+  });
 }
 
 /**
@@ -181,10 +183,22 @@ function isOwnHost(host: string | undefined, names: ReadonlySet<string>): boolea
   return name.startsWith('[') || isIPv4(name) || names.has(name);
 }
 
+function sendJson(response: ServerResponse, body: unknown): void {
+  response.writeHead(200, { ...HEADERS, 'Content-Type': 'application/json' }).end(JSON.stringify(body));
+}
+
 /** Sends an error response, and closes the connection without reading the body of the request. */
 function reject(response: ServerResponse, status: number, reason: string): void {
   const extraHeaders = { 'Content-Type': 'text/plain; charset=utf-8', Connection: 'close' };
   response.writeHead(status, { ...HEADERS, ...extraHeaders }).end(`${reason}\n`);
+}
+
+/** Returns the URL that `--name` stands for. A server on loopback is reached through a proxy, which has a port of its own. */
+function resolveName(name: string, ownUrl: string): string {
+  if (name.includes('://')) return new URL(name).href;
+  const url = new URL(`http://${name.includes(':') ? `[${name}]` : name}/`);
+  if (!isLoopbackUrl(ownUrl) || isLoopbackUrl(url.href)) url.port = new URL(ownUrl).port;
+  return url.href;
 }
 
 function listUrls(server: Server, host: string): readonly [string, ...string[]] {
