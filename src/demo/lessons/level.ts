@@ -23,24 +23,22 @@ export interface Level extends LessonSetup {
   readonly allowedCommands: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
   readonly wrongAttempts: readonly WrongAttempt[];
-  readonly nearMisses: readonly NearMiss[];
+  readonly nearMisses: readonly Feedback[];
   /** The line number of each command, goal and wrong attempt in the text of the level. */
   readonly lineNumbers: Readonly<Record<'prelude' | 'solution' | 'goals' | 'wrongAttempts', readonly number[]>>;
 }
 
-/** A state that is close to the goals. */
-export interface NearMiss {
-  /** Conditions in script syntax, all of which hold in that state. */
+/** A text that is shown only while its conditions hold. A near miss is feedback on a state that is close to the goals. */
+export interface Feedback {
+  /** Conditions in script syntax. Together they must cover every claim of the text. */
   readonly conditions: readonly string[];
-  /** The feedback that tells the student what is still missing. */
   readonly text: string;
 }
 
-export interface WrongAttempt {
+/** Feedback that is shown only to a student who has made certain moves. */
+export interface WrongAttempt extends Feedback {
   /** The script lines of the attempt. */
   readonly actions: readonly string[];
-  /** The feedback that is shown if the student makes this attempt. */
-  readonly feedback: string;
 }
 
 /** A header's value or a command, with its line number. */
@@ -246,18 +244,22 @@ function validateGoal(goal: Line): string {
   return parseCondition(goal.value) === undefined ? throwUnknownWord(goal, 'condition', forms) : goal.value;
 }
 
-/** Parses the value of a `# try` header, which has the form `command; command => feedback`. */
+/** Parses the value of a `# try` header, which has the form `command; command => condition; condition => feedback`. */
 function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
-  const [actions = '', feedback = ''] = value.split(/\s*=>\s*/);
-  if (feedback === '') throw createSyntaxError(lineNumber, 'try: crash n1; heal => Feedback for the student.');
+  const [actions = '', conditions = '', text = ''] = value.split(/\s*=>\s*/);
+  if (text === '')
+    throw createSyntaxError(
+      lineNumber,
+      'try: crash n1; heal => leader n2 => n2 leads now. (The text is shown only while the conditions in the middle hold.)',
+    );
   return {
     actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, lineNumber })),
-    feedback,
+    ...parseNearMiss({ value: `${conditions} => ${text}`, lineNumber }),
   };
 }
 
 /** Parses the value of a `# near-miss` header, which has the form `condition; condition => feedback`. */
-function parseNearMiss({ value, lineNumber }: Line): NearMiss {
+function parseNearMiss({ value, lineNumber }: Line): Feedback {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
   if (text === '') throw createSyntaxError(lineNumber, 'near-miss: leader n2; copies 2 => What is still missing.');
   return {

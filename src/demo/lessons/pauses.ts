@@ -7,30 +7,34 @@ import { formatAction } from '../../sim/script/action.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
+import { findDeadEnd, summarizeProgress } from './dead-end.ts';
 import { parseAction, parseGoals } from './lesson.ts';
-import { actsOnCluster, type Level } from './level.ts';
+import { actsOnCluster, type Feedback, type Level } from './level.ts';
 
 /** The commands that the student has executed, oldest first. */
 type StudentCommands = readonly TimedCommand[];
 
 /** Two commands count as simultaneous if at most this much time passes between them. */
 const SIMULTANEOUS_MS = 100;
+/** Feedback that already holds when its attempt is made pauses the run this much later, so that the student sees the effect first. */
+const FEEDBACK_DELAY_MS = 100;
 /**
- * The cluster counts as quiet after this long without a change. This exceeds two election timeouts, so a candidate gets a second
- * attempt.
- */
-const QUIET_MS = 1500;
-/**
- * The simulation pauses after this long even if the cluster is not quiet. Under a write load the logs never stop changing, and a
- * client may wait a long time for its response.
+ * The simulation pauses after this long even without a dead end. Under a write load the logs never stop changing, and elections
+ * may fail for a long time before one succeeds. This exceeds the time for which a client waits for its response.
  */
 const RUN_MS_MAX = 6000;
 
-/** The reason for a pause when nothing will change until the student acts. */
-export const QUIET_REASON = 'Nothing more happens by itself.';
+/** Ends the reason for a pause if running on cannot reach the goals. */
+export const DEAD_END_REASON = 'Nothing more happens by itself. Make a move, go back, or ask for a hint.';
+/** The reason for a pause after `RUN_MS_MAX`. It makes no claim about the future. */
+export const LONG_RUN_REASON = 'The goal has not been reached so far. Make a move, go back, or keep running.';
+/** This sentence follows the feedback on a wrong attempt. */
+const RETRY_HINT = 'Go back, or make another move.';
+/** This sentence ends a text that would not say what to do next otherwise. */
+const CONTINUE_HINT = 'Keep running, or make a move.';
 
 /** This sentence is appended to the reason for a pause if the level's solution would execute its next command now. */
-const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
+export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
  * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as lesson text,
@@ -44,7 +48,8 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
       .filter(isLeader)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
-  const startNearMiss = findNearMissFeedback(level, executor);
+  const startFeedback = findFeedback(level, executor, commands);
+  const moveMs = commands.at(-1)?.atMs ?? 0;
   const wasSolutionWaiting = findNextSolutionStep(level, commands, executor) === 'wait';
   let lastChange = { state: '', atMs: startMs };
   return () => {
@@ -54,48 +59,45 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
     if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
       return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (electionText !== undefined) return electionText;
-    const nearMiss = findNearMissFeedback(level, executor) ?? startNearMiss;
-    if (nearMiss !== startNearMiss) return nearMiss;
-    // Terms do not count as a change: without pre-vote, failed elections raise them for ever.
-    const state = servers.map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index]).join();
+    const feedback = findFeedback(level, executor, commands);
+    const isDue =
+      feedback !== undefined && 'actions' in feedback && startMs < moveMs + 1 && nowMs >= moveMs + FEEDBACK_DELAY_MS;
+    if (isDue || (feedback ?? startFeedback) !== startFeedback) return CONTINUE_HINT;
+    const state = summarizeProgress(servers);
     if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
-    const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !executor.isWaiting;
-    return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuietCluster(servers) : undefined;
+    const candidates = findDeadEnd(level, executor, lastChange.atMs)?.map((id) => `n${id}`);
+    if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
+    if (candidates.length === 0) return DEAD_END_REASON;
+    return `${candidates.join(' and ')} cannot get votes from a majority. ${DEAD_END_REASON}`;
   };
 }
 
 /**
- * Returns the text to show at a pause. The level's feedback on the student's commands takes precedence over the generic `reason`.
+ * Returns the text to show at a pause, for the present state of the run. The level's feedback replaces the description of the
+ * event in `reason`. Unless `reason` is empty, the text says what to do next.
  */
 export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
-  const feedback =
-    reason === '' ? undefined : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, commands))?.feedback;
-  // A wrong attempt can consist of the first commands of the solution. In that case, its feedback is shown only once the cluster
-  // is quiet.
-  const earlyFeedback = findNextSolutionStep(level, commands, executor) === undefined ? feedback : undefined;
-  const levelFeedback =
-    (reason.endsWith(QUIET_REASON) ? feedback : undefined) ?? findNearMissFeedback(level, executor) ?? earlyFeedback;
-  if (levelFeedback === undefined) return reason;
-  return reason.endsWith(GOOD_MOMENT_HINT) ? `${levelFeedback} ${GOOD_MOMENT_HINT}` : levelFeedback;
-}
-
-function describeQuietCluster(servers: readonly ServerState[]): string {
-  const names = servers
-    .filter(({ role, status }) => role === 'candidate' && status === 'running')
-    .map(({ id }) => `n${id}`);
-  if (names.length === 0) return QUIET_REASON;
-  return `${names.join(' and ')} cannot get votes from a majority, so elections repeat with ever higher terms. ${QUIET_REASON}`;
+  const advice = [DEAD_END_REASON, LONG_RUN_REASON, GOOD_MOMENT_HINT].find((each) => reason.endsWith(each));
+  const feedback = findFeedback(level, executor, commands);
+  if (feedback !== undefined && (advice !== undefined || reason === ''))
+    return `${feedback.text} ${advice ?? ''}`.trim();
+  if (feedback !== undefined)
+    return 'actions' in feedback && !/Go back|Reset/.test(feedback.text)
+      ? `${feedback.text} ${RETRY_HINT}`
+      : feedback.text;
+  return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
 }
 
 function isLeader({ role, status }: ServerState): boolean {
   return role === 'leader' && status !== 'crashed';
 }
 
-/** Returns the text of the level's first near miss whose conditions all hold now. */
-export function findNearMissFeedback({ nearMisses }: Level, executor: Executor): string | undefined {
-  return nearMisses.find(({ conditions }) =>
-    parseGoals({ goals: conditions }).every((each) => executor.isConditionMet(each)),
-  )?.text;
+/** Returns the first feedback whose conditions all hold now: that of the attempt that the student has made, or else a near miss. */
+export function findFeedback(level: Level, executor: Executor, commands: StudentCommands): Feedback | undefined {
+  const attempts = level.wrongAttempts.filter(({ actions }) => matchesAttempt(actions, commands));
+  return [...attempts, ...level.nearMisses].find(
+    ({ conditions }) => executor.findEvidence(parseGoals({ goals: conditions })) !== undefined,
+  );
 }
 
 /**

@@ -19,6 +19,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const { view, scene, diagram, solvedLevels } = props;
   const { isSolved, notice, lastOutcome, hintCount } = view;
   const forwardingNote = findForwardingNote(view.trace, props.frame);
+  // The outcome belongs to the end of the run, so it is hidden while the past is shown.
+  const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
   const isDiagramShown = diagram !== undefined;
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -54,7 +56,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {!isDiagramShown && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
-          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, lastOutcome, forwardingNote]} />}
+          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, outcome, forwardingNote]} />}
         </div>
         {(kind === 'opening' || lesson === TOUR[0]) && !isDiagramShown && <PaperReference />}
         {kind === 'opening' && !isDiagramShown && <Chapters {...props} />}

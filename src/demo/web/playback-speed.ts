@@ -1,5 +1,6 @@
 /** Decides how fast a trace is played, and at which of its frames single-stepping stops. */
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
+import { summarizeProgress } from '../lessons/dead-end.ts';
 
 /**
  * A speed is the ratio of virtual time to real time. The speed that the student chooses is a base value. It is multiplied by
@@ -12,6 +13,11 @@ const QUIET_FACTOR = 20;
 const FLIGHT_MS = 700;
 /** The cluster counts as quiet, and playback speeds up, once there have been only heartbeats for this much virtual time. */
 const QUIET_AFTER_MS = 120;
+/** Playback skips ahead, at `SKIP_FACTOR` times the chosen speed, once the cluster has only repeated itself for this long. */
+const SKIP_AFTER_MS = 400;
+const SKIP_FACTOR = 100;
+/** Skipping ends this long before an election timer fires, so that the student sees the election begin. */
+const SKIP_MARGIN_MS = 30;
 
 /** Returns the index of the last frame at or before `atMs`, or 0 if there is none. */
 export function findFrameIndex(trace: Trace, atMs: number): number {
@@ -42,19 +48,40 @@ export function isNotable({ events, received, sent, servers }: Frame, previousFr
   });
 }
 
+/** Whether only heartbeats flow, apart from the elections of servers that were already failing to win them before. */
+function isRepeating(trace: Trace, atMs: number): boolean {
+  const getServers = (agoMs: number): Frame['servers'] => trace[findFrameIndex(trace, atMs - agoMs)]?.servers ?? [];
+  const [present, recent, earlier] = [getServers(0), getServers(SKIP_AFTER_MS), getServers(2 * SKIP_AFTER_MS)];
+  const frames = trace.slice(findFrameIndex(trace, atMs - SKIP_AFTER_MS) + 1, findFrameIndex(trace, atMs) + 1);
+  if (summarizeProgress(present) !== summarizeProgress(recent) || frames.some(({ events }) => events.length > 0))
+    return false;
+  const wasStalled = summarizeProgress(recent) === summarizeProgress(earlier);
+  return present.every(({ role, currentTerm, electionTimer }, i) => {
+    const wasFailing = wasStalled && (role === 'preCandidate' || recent[i]?.currentTerm !== earlier[i]?.currentTerm);
+    const isTimerDue = (electionTimer?.deadlineMs ?? Infinity) < atMs + SKIP_MARGIN_MS;
+    return wasFailing || (currentTerm === recent[i]?.currentTerm && !isTimerDue);
+  });
+}
+
 /** Returns the speed at a moment: slow while messages are in flight, and fast while nothing happens. */
 export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): number {
+  if (isRepeating(trace, atMs)) return chosenSpeed * SKIP_FACTOR;
   const index = findFrameIndex(trace, atMs);
-  const messagesInFlight = (trace[index]?.pending ?? []).filter(
-    ({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs,
-  );
-  const flightTimesMs = messagesInFlight.flatMap(({ message }) =>
-    isRoutine(message) ? [] : [Math.max(2, (message.dueMs ?? 0) - message.sentMs)],
-  );
-  if (flightTimesMs.length > 0)
-    return chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightTimesMs) / FLIGHT_MS / DEFAULT_SPEED);
+  const { pending = [], servers = [] } = trace[index] ?? {};
+  // A leader keeps sending entries to a crashed server. Those messages are not worth waiting for.
+  const isDown = (id: number): boolean => servers.some((each) => each.id === id && each.status === 'crashed');
+  const messagesInFlight = pending
+    .filter(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs && !isDown(message.to))
+    .map(({ message }) => message);
+  const chooseFactor = (messages: readonly Message[]): number => {
+    const flightMs = Math.min(...messages.map(({ dueMs = 0, sentMs }) => Math.max(2, dueMs - sentMs)));
+    return Math.min(EMPTY_NETWORK_FACTOR, flightMs / FLIGHT_MS / DEFAULT_SPEED);
+  };
+  if (!messagesInFlight.every(isRoutine))
+    return chosenSpeed * chooseFactor(messagesInFlight.filter((each) => !isRoutine(each)));
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
   const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable(frame, recentFrames[i - 1]));
-  if (messagesInFlight.length > 0) return isQuiet ? chosenSpeed * EMPTY_NETWORK_FACTOR : chosenSpeed;
+  if (messagesInFlight.length > 0)
+    return chosenSpeed * (isQuiet ? EMPTY_NETWORK_FACTOR : Math.max(1, chooseFactor(messagesInFlight)));
   return chosenSpeed * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);
 }

@@ -2,16 +2,17 @@
  * Holds the state of the page and implements all of the student's actions, without using the DOM. The player has no clock of its
  * own. Its owner calls `tick` for every animation frame during playback, so a paused page does no work at all.
  */
-import { at } from '../../lib/assert.ts';
+import { at, defined } from '../../lib/assert.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { type Action, formatAction } from '../../sim/script/action.ts';
+import type { Executor } from '../../sim/script/executor.ts';
 import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findMessageStop, type MessageStop, type StopEvent } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
-import { getPauseText, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
+import { getPauseText, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
 import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
@@ -110,6 +111,11 @@ export class Player {
   /** The lesson's events at which playback has not stopped since the last move. */
   #stopEvents: readonly StopEvent[] = [];
   #idleMs = 0;
+
+  /** The executor of the current run, with which `lesson check` evaluates conditions. */
+  get executor(): Executor {
+    return defined(this.#run, 'run').executor;
+  }
 
   /** Calls the listener after each change of {@link view}. Returns a function that unsubscribes it. */
   readonly subscribe = (listener: () => void): (() => void) => {
@@ -275,9 +281,10 @@ export class Player {
 
   /** Pauses, and shows an earlier moment. This only reads the trace and simulates nothing. */
   seek(atMs: number): void {
-    const { trace, endMs, stop } = this.view;
-    this.#update({ isPlaying: false, nowMs: Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs)) });
-    if (stop !== undefined) this.#update({ notice: '' });
+    const { trace, endMs } = this.view;
+    const nowMs = Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs));
+    // A notice describes the moment at which it appeared.
+    this.#update({ isPlaying: false, nowMs, ...(nowMs !== this.view.nowMs && { notice: '' }) });
   }
 
   /** Steps to the next or the previous frame that contains more than routine heartbeats. */
@@ -300,18 +307,18 @@ export class Player {
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
       this.#showLatestState(run, {
         isPlaying: false,
-        notice: this.#describePause(run, scene, isFound ? '' : QUIET_REASON),
+        notice: this.#describePause(run, scene, isFound ? '' : 'A second has passed without an event.'),
       });
     });
   }
 
-  /** Plays for the length of one animation frame, given in real time. */
-  tick(elapsedMs: number): Promise<void> {
+  /** Plays for the length of one animation frame, given in real time. It falls behind rather than compute for more than `budgetMs`. */
+  tick(elapsedMs: number, budgetMs = TICK_MS_MAX / 4): Promise<void> {
     return this.#withRun(async (run, scene) => {
       this.#idleMs += elapsedMs;
       if (this.#idleMs >= IDLE_MS)
         return this.#update({ isPlaying: false, notice: 'Paused after a minute without input.' });
-      const deadlineMs = performance.now() + TICK_MS_MAX / 4;
+      const deadlineMs = performance.now() + budgetMs;
       for (let remainingMs = Math.min(elapsedMs, TICK_MS_MAX); remainingMs > 0.01 && this.view.isPlaying;) {
         const speed = chooseSpeed(this.view.trace, this.view.nowMs, this.view.speed);
         const ms = Math.min(remainingMs * speed, Math.max(SLICE_MS, speed * 10));
@@ -417,7 +424,7 @@ export class Player {
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
   #describePause({ executor, commands }: Run, { lesson }: Scene, reason: string): string {
-    if (!isLevel(lesson) || this.view.isSolved || commands.length === 0) return reason;
+    if (!isLevel(lesson) || this.view.isSolved) return reason;
     return getPauseText(lesson, executor, commands, reason);
   }
 

@@ -1,8 +1,8 @@
 /** Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole cluster. */
-import { at } from '../../lib/assert.ts';
+import { at, defined } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import { matchesCommand } from '../../sim/script/commands.ts';
-import type { Frame, ServerState } from '../../sim/time-travel/trace.ts';
+import type { Frame, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { parseAction } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import type { Scene } from './scene.ts';
@@ -158,4 +158,26 @@ export function createPartitionCommand(scene: Scene, ids: readonly number[], cho
   const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];
   const commands = [groups, groups.toReversed()].map((each) => formatAction({ kind: 'partition', groups: each }));
   return listLevelCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);
+}
+
+/** Returns the commands of all buttons that the page offers at the end of a trace, for every possible selection. */
+export function listOfferedCommands(view: {
+  scene: Scene | undefined;
+  trace: Trace;
+  moveCount: number;
+}): readonly string[] {
+  const [scene, frame] = [defined(view.scene, 'scene'), at(view.trace, view.trace.length - 1)];
+  const ids = frame.servers.map(({ id }) => id);
+  // Each bit mask selects one side of a partition. The last server is always on the other side.
+  const sides = Array.from({ length: 2 ** (ids.length - 1) - 1 }, (_, bits) =>
+    ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
+  );
+  const commands = [
+    ...listClusterActions(scene, view.moveCount),
+    ...frame.servers.flatMap((server) => listServerActions(scene, frame, server, view.moveCount)),
+    ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
+    ...ids.flatMap((from) => ids.flatMap((to) => (from === to ? [] : listLinkActions(from, to)))),
+    ...sides.map((side) => ({ command: createPartitionCommand(scene, ids, side) })),
+  ].map(({ command }) => command);
+  return [...new Set(commands)].filter((command) => isAllowed(scene, false, command));
 }

@@ -244,6 +244,11 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     ({ rpc, kind, from }, id) => rpc === 'AppendEntries' && kind === 'rejected' && from === id,
   ),
   defineMessageCondition(
+    'n1 rejected RequestVote',
+    'n1 has refused a vote',
+    ({ rpc, kind, from }, id) => rpc === 'RequestVote' && kind === 'rejected' && from === id,
+  ),
+  defineMessageCondition(
     'n1 received InstallSnapshot',
     'n1 has received InstallSnapshot',
     ({ rpc, kind, to }, id) => rpc === 'InstallSnapshot' && kind === 'request' && to === id,
@@ -395,12 +400,18 @@ function defineRequestStatusCondition(syntax: RequestStatus, description: string
 export const CONDITIONS: readonly { readonly syntax: string; readonly description: string }[] = [
   ...DEFINITIONS,
   { syntax: 'x = 1', description: 'the leader has this value; add "on n1" to check n1' },
+  { syntax: 'not leader n1', description: 'the condition after "not" does not hold' },
 ];
 
 /** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, nodeText = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
   if (key !== undefined && value !== undefined) return createValueCondition(key, value, parseNodeId(nodeText) ?? 0);
+  const negated = /^not\s+(?!not\s+[^\s=])/.test(text) ? parseCondition(text.slice(3).trim()) : undefined;
+  if (negated !== undefined) {
+    const texts = { text: `not ${negated.text}`, description: `it is not true that ${negated.description}` };
+    return { ...negated, ...createCondition(texts, negated.findEvidence) };
+  }
   const normalizedText = text
     .split(/\s+/)
     .join(' ')

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMissFeedback } from '../../../src/demo/lessons/pauses.ts';
+import { findFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
@@ -54,7 +54,7 @@ test.each([
 ])('"%s" does not solve the level, and the feedback says why', async (commands, reason) => {
   const { evidence } = await playLevel(LEVEL, commands.split('; '), executor);
   expect(evidence).toBeUndefined();
-  expect(findNearMissFeedback(LEVEL, executor)).toContain(reason);
+  expect(findFeedback(LEVEL, executor, [])?.text).toContain(reason);
 });
 
 test('n5 overwrites index 2 once the network delivers its delayed messages', async () => {
@@ -68,7 +68,7 @@ test('the level explains why n1 loses the election of term 3', async () => {
   await startLesson(LEVEL, executor);
   for (const line of `${STEP_B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
     await waitForNextLine(parseAction(line), executor.perform(parseAction(line)));
-  expect(findNearMissFeedback(LEVEL, executor)).toContain('n3 and n4 have already voted for n5');
+  expect(findFeedback(LEVEL, executor, [])?.text).toContain('n3 and n4 have already voted for n5');
   const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.slice(2, 4)).toMatchObject([3, 4].map((id) => ({ id, currentTerm: 3, votedFor: 5 })));
 });

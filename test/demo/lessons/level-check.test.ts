@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findNearMissFeedback } from '../../../src/demo/lessons/pauses.ts';
+import { findFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -14,7 +14,7 @@ const LEVEL_SOURCE = `# A new leader
 # text: Make n2 the leader.
 # goal: leader n2
 # hint: Fire a timer.
-# try: crash n3 => n1 still leads.
+# try: crash n3 => leader n1 => n1 still leads.
 # near-miss: leader n3; x = 1 => n3 timed out first.
 # question: Who leads term 2?
 # answer: n1
@@ -70,6 +70,8 @@ test.each([
   ['n1 n3 first', 'n1 n1 first', 'line 2: Write it like this'],
   ['leader n3;', 'leder n3;', 'line 8: There is no condition "leder n3"'],
   [' => n3 timed out first.', '', 'line 8: Write it like this: # near-miss'],
+  ['=> leader n1 =>', '=>', 'line 7: Write it like this: # try: crash n1; heal => leader n2 => '],
+  ['=> leader n1 =>', '=> not leder n1 =>', 'line 7: There is no condition "not leder n1"'],
   [' (right)', '', 'line 9: A question needs'],
   ['answer: n1', 'answer: n1 (right)', 'line 9: A question needs'],
   ['# question: Who leads term 2?', '', 'line 10: A question needs'],
@@ -80,9 +82,9 @@ test.each([
 test('finds a near miss (a `# near-miss` line) only while all its conditions hold', async () => {
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
-  expect(findNearMissFeedback(level, executor)).toBeUndefined();
+  expect(findFeedback(level, executor, [])).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
-  expect(findNearMissFeedback(level, executor)).toBe('n3 timed out first.');
+  expect(findFeedback(level, executor, [])?.text).toBe('n3 timed out first.');
 });
 
 test('finds no problem in a level that works', async () => {

@@ -56,7 +56,7 @@ const LEVEL_SOURCE = `# Two kings, again
 # text: lead.
 # goal: two leaders
 # hint: Who does not notice how time goes by?
-# try: cut n1; run 1s => n1 gave up.
+# try: cut n1; run 1s => follower n1 => n1 gave up.
 # why: n1 sleeps.
 run until leader n1
   0.329 n1 candidate ⇒ leader in term 1
@@ -80,7 +80,7 @@ describe('parseLevel()', () => {
       text: 'Make two nodes lead.',
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],
-      wrongAttempts: [{ actions: ['cut n1', 'run 1s'], feedback: 'n1 gave up.' }],
+      wrongAttempts: [{ actions: ['cut n1', 'run 1s'], conditions: ['follower n1'], text: 'n1 gave up.' }],
       nearMisses: [],
       extensions: [],
       lineNumbers: { prelude: [12], solution: [15, 16], goals: [8], wrongAttempts: [10] },

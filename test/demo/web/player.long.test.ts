@@ -4,37 +4,12 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import type { PlayerView } from '../../../src/demo/web/player.ts';
-import {
-  createPartitionCommand,
-  listClusterActions,
-  listLinkActions,
-  listMessageActions,
-  listServerActions,
-} from '../../../src/demo/web/tools.ts';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
+import { defined } from '../../../src/lib/assert.ts';
 import { formatAction } from '../../../src/sim/script/action.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
-
-/** Returns the commands of all buttons that the page offers, for every possible selection. */
-function listOfferedCommands(view: PlayerView): readonly string[] {
-  const scene = defined(view.scene, 'scene');
-  const frame = at(view.trace, view.trace.length - 1);
-  const ids = frame.servers.map(({ id }) => id);
-  // Each bit mask selects the servers on one side of a partition. The empty and the full set are left out.
-  const sides = Array.from({ length: 2 ** ids.length - 2 }, (_, bits) =>
-    ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
-  );
-  const actions = [
-    ...listClusterActions(scene, view.moveCount),
-    ...frame.servers.flatMap((server) => listServerActions(scene, frame, server, view.moveCount)),
-    ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
-    ...ids.flatMap((from) => ids.flatMap((to) => listLinkActions(from, to))),
-  ];
-  return [...actions.map(({ command }) => command), ...sides.map((side) => createPartitionCommand(scene, ids, side))];
-}
 
 /** Removes the word `next` from a message selector, because a button and a solution may differ in it. */
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
@@ -66,7 +41,7 @@ test.each(LEVELS)(
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);
-    for (const { feedback } of wrongAttempts) expect([...notices].join('\n')).not.toContain(feedback);
+    for (const { text } of wrongAttempts) expect([...notices].join('\n')).not.toContain(text);
 
     const { view } = await openPlayer(defined(await player.share(), 'link'));
     const { scene, moveCount, violation } = player.view;

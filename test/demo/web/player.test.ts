@@ -45,10 +45,12 @@ describe('a level', () => {
     LONG,
     async () => {
       const player = await openPlayer(FIRST_LEVEL.name);
-      const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
+      const { actions, text } = at(FIRST_LEVEL.wrongAttempts, 0);
       for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
       await playUntilPaused(player);
-      expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
+      expect(player.view).toMatchObject({ isSolved: false, notice: expect.stringContaining(text) });
+      player.seek(player.view.nowMs - 1);
+      expect(player.view.notice).toBe('');
       await player.runCommand('power cut');
       expect(player.view.notice).toContain('not available in this lesson');
     },

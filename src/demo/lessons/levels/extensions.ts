@@ -19,7 +19,7 @@ export const EXTENSION_LEVELS: readonly string[] = [
 # hint: A leader steps down when it sees a higher term, in a request or in a reply.
 # hint: What happens to the term of n5 while it hears no heartbeats?
 # hint: Let time run until n5 is a candidate. Then heal the network.
-# try: heal => n5 got a heartbeat before its election timeout elapsed, and simply caught up. Reset, and heal the network later.
+# try: heal => leader n1 in term 1; not term 2; equal => n5 got a heartbeat before its election timeout elapsed, and simply caught up. Reset, and heal the network later.
 # why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. That is safe, but nothing is committed until there is a leader again. Any server that misses heartbeats can do this, such as one that was removed from the cluster. The next level prevents it.
 # reference: Raft §6, thesis §9.6
 ${N5_IS_ISOLATED}
@@ -41,8 +41,8 @@ run until follower n1`,
 # hint: No majority has granted a PreVote of n5, so it is still in term 1. Its return shows n1 no higher term.
 # hint: n1 leads as long as a majority responds to its heartbeats, counting itself.
 # hint: Isolate n1, and let time run.
-# try: heal => n5 is back, and n1 still leads: without a majority for its PreVote, n5 never left term 1. Take the majority away from n1 instead.
-# try: cut n1>n2 => n2 misses its heartbeats, but n3 and n4 still hear from n1, and refuse its PreVote. With them, n1 still has a majority. Take it away.
+# try: heal => leader n1 in term 1; follower n5; not term 2; equal => n5 is back, and n1 still leads: without a majority for its PreVote, n5 never left term 1. Take the majority away from n1 instead.
+# try: cut n1>n2 => leader n1 in term 1; not follower n2 => n2 misses its heartbeats, but n3 and n4 still hear from n1, and refuse its PreVote. With them, n1 still has a majority. Take it away.
 # why: n1 stays the leader until three of its four followers are out of touch, which costs it its majority. Then check-quorum makes it step down after an election timeout, so that its clients can look elsewhere. Fewer servers cannot depose it: the others refuse their PreVote, so no term rises.
 # reference: Ongaro's thesis §9.6, thesis §4.2.3, thesis §6.2
 ${N5_IS_ISOLATED}

@@ -8,8 +8,8 @@ export const ELECTION_LEVELS: readonly string[] = [
 # hint: A follower starts an election only when its election timeout elapses.
 # hint: The heartbeats of n1 have to stop.
 # hint: Select n1, crash it, and let time run.
-# try: crash n2 => n1 still leads, and the others still get its heartbeats. And a crashed server cannot become a candidate.
-# try: crash n3 => A crashed follower causes no election. The others still get their heartbeats.
+# try: crash n2 => leader n1; n2 crashed => n1 still leads, and the others still get its heartbeats. And a crashed server cannot become a candidate.
+# try: crash n3 => leader n1 in term 1; n3 crashed => A crashed follower causes no election. The others still get their heartbeats.
 # why: No server saw the crash. n2 only noticed that the heartbeats had stopped. It became a **candidate**, began a new term, and won the votes of a **majority**.
 # reference: Raft §5.2
 run until leader n1
@@ -25,8 +25,8 @@ run until leader n2`,
 # hint: A leader steps down when it sees a higher term.
 # hint: n1 must keep running, but must not hear of the next election.
 # hint: Isolate n1, and let time run.
-# try: crash n1 => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
-# try: isolate n2 => n2 becomes a candidate, but gets no vote except its own.
+# try: crash n1 => leader n2; n1 crashed => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
+# try: isolate n2 => candidate n2; leader n1 => n2 becomes a candidate, but gets no vote except its own.
 # why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
 # reference: Raft §5.2
 run until leader n1
@@ -47,8 +47,8 @@ run until two leaders`,
 # hint: A candidate needs votes from a majority of all five servers.
 # hint: Three running servers can still elect a leader, and two cannot.
 # hint: Crash n1 and two other servers, and let time run.
-# try: crash n1; crash n2 => The other three are still a majority, and elect a leader.
-# try: crash n3; crash n4; crash n5 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
+# try: crash n1; crash n2 => leader; term 2 => The other three are still a majority, and elect a leader.
+# try: crash n3; crash n4; crash n5 => leader n1 in term 1; follower n2 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
 # why: The remaining servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
 # reference: Raft §5.2
 run until leader n1
@@ -66,7 +66,7 @@ run until term 4`,
 # hint: A candidate votes for itself, and every server votes only once per term.
 # hint: You need a second candidate before the RequestVote of the first one reaches it.
 # hint: While time is stopped, make n2 and n5 time out. Then let time run.
-# try: timeout n2 => n2 had no rival, and its log was up-to-date, so it won.
+# try: timeout n2 => leader n2 in term 2 => n2 had no rival, and its log was up-to-date, so it won.
 # why: Each server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
 # reference: Raft §5.2
 run until leader n1

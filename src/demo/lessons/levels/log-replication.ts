@@ -9,8 +9,8 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # hint: A committed entry stays for ever. So n1 must not replicate the write on a majority.
 # hint: An isolated leader still appends entries. The next leader will put one of its own at the same index.
 # hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
-# try: set x 1 via n1; run until ok; isolate n1 => The entry was committed before you isolated n1. Every later leader has it.
-# try: isolate n1; set x 1 via n1; heal => n1 was still the leader when the network healed, so it replicated the entry and committed it.
+# try: set x 1 via n1; run until ok; isolate n1 => ok; write committed => The entry was committed before you isolated n1. Every later leader has it.
+# try: isolate n1; set x 1 via n1; heal => leader n1 in term 1; write committed => n1 was still the leader when the network healed, so it replicated the entry and committed it.
 # near-miss: write committed => That write is committed, so every later leader has it. Keep the next one away from the followers.
 # why: The new leader put its **no-op**, the empty entry with which our leaders begin a term (§8), at the same index. The two entries conflicted, so n1 deleted its own. Your write was never committed, and you were never told that it succeeded.
 # reference: Raft §5.3
@@ -31,7 +31,7 @@ run until lost`,
 # hint: n1 responds only when it knows that a majority stores the entry.
 # hint: The entry must survive, and n1 must not.
 # hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
-# try: set x 1 via n1 => The replies arrived, n1 committed the entry, and the client was told so.
+# try: set x 1 via n1 => ok; n1 committed 2 => The replies arrived, n1 committed the entry, and the client was told so.
 # near-miss: ok => The client got its response. Write again, and do not let n1 respond.
 # why: n1 crashed before it could respond. The new leader had the entry, and applied it once the no-op of its own term was committed. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # reference: Raft §8
@@ -56,8 +56,8 @@ run until write committed`,
 # hint: On n2, the nextIndex for n1 is 3. So n2 will send prevLogIndex 2, and n1 has that entry.
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
-# try: heal => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
-# near-miss: n1 has entry 4 of term 2; leader n2 in term 2 => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
+# try: heal => equal; leader n2 in term 2; not n1 rejected AppendEntries => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
+# near-miss: n1 has entry 4 of term 2; leader n2 in term 2; not n1 rejected AppendEntries => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
 # why: n1 had no entry that matched prevLogIndex and prevLogTerm. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # reference: Raft §5.3
 run until leader n1
@@ -84,8 +84,8 @@ run until equal`,
 # hint: A RequestVote carries the index and term of the last entry of the candidate. Voters compare them with their own.
 # hint: n5 has to catch up before it becomes a candidate.
 # hint: Heal the network, wait until n5 has the entry, and then make n5 time out.
-# try: heal; timeout n5 => All four refused: their logs end with the same term as that of n5, and are longer.
-# try: timeout n5 => The RequestVotes of n5 reach nobody while it is isolated.
+# try: heal; timeout n5 => n1 rejected RequestVote; n2 rejected RequestVote; n3 rejected RequestVote; n4 rejected RequestVote; n5 lacks entry 2 of term 1; not term 3 => All four refused: their logs end with the same term as that of n5, and are longer.
+# try: timeout n5 => candidate n5; leader n1 in term 1 => The RequestVotes of n5 reach nobody while it is isolated.
 # near-miss: candidate n5; n5 lacks entry 2 of term 1 => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
 # why: n5 could win only when its log was at least as **up-to-date** as those of a majority. Every majority includes a server with each committed entry. So a new leader already has all of them: this is **Leader Completeness**.
 # reference: Raft §5.4.1
