@@ -90,7 +90,8 @@ function Track(props: TimelineProps): ReactNode {
     width: toMs && `${(100 * (toMs - fromMs)) / spanMs}%`,
   });
   const violationMs = violation && trace[violation.frameIndex]?.atMs;
-  const shownMarkers = spreadMarkers(markers, spanMs / (useIsPhone() ? 14 : 42));
+  const markersInSpan = markers.filter(({ atMs }) => atMs >= startMs);
+  const shownMarkers = spreadMarkers(markersInSpan, spanMs / (useIsPhone() ? 14 : 42), startMs + spanMs);
   return (
     <div className="track">
       {terms.map(({ term, atMs }, i) => (
@@ -158,18 +159,20 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
 }
 
 /**
- * Moves a marker to the right if it would cover the previous marker. A marker that would move too far is merged into the previous
- * one instead.
+ * Moves a marker to the right if it would cover the previous marker. A marker that would move too far, or beyond `maxMs`, is merged
+ * into the previous one instead.
  */
 function spreadMarkers(
   markers: readonly EventMarker[],
   gapMs: number,
+  maxMs: number,
 ): readonly (EventMarker & { positionMs: number })[] {
   const placedMarkers: (EventMarker & { positionMs: number; text: string })[] = [];
   for (const marker of markers) {
     const last = placedMarkers.at(-1);
     const positionMs = Math.max(marker.atMs, (last?.positionMs ?? -Infinity) + gapMs);
-    if (last === undefined || positionMs - marker.atMs <= gapMs * 1.01) placedMarkers.push({ ...marker, positionMs });
+    if (last === undefined || positionMs <= Math.min(maxMs, marker.atMs + gapMs * 1.01))
+      placedMarkers.push({ ...marker, positionMs });
     else placedMarkers[placedMarkers.length - 1] = { ...last, text: `${last.text}; ${marker.text}` };
   }
   return placedMarkers;
