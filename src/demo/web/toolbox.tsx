@@ -1,4 +1,4 @@
-/** The tools that need no selected server or message: requests, partitions, one-way links and typed commands. */
+/** The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands. */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
 import { type ToolAction, createPartitionCommand, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
@@ -31,7 +31,7 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   return (
     <div className="toolbox">
       <div role="group" aria-label="Clients and cluster">
-        {drawButtons(listClusterActions(scene, view.moveCount))}
+        {drawButtons(listClusterActions(scene))}
       </div>
       {selectionPurposes.length > 0 && (
         <div role="group" aria-label="Network">

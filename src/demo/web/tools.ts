@@ -31,6 +31,11 @@ function listLevelCommands({ lesson }: Scene): readonly string[] {
   return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
 }
 
+/** Returns the requests of a level that name no server. Their client finds the leader automatically, and retries. */
+function listRetriedRequests(scene: Scene): readonly string[] {
+  return listLevelCommands(scene).filter((text) => parseAction(text).kind === 'request' && !/ via n\d$/.test(text));
+}
+
 /**
  * Returns the client requests to offer: the writes and reads that the level uses, plus default requests. The default write has a
  * new value each time, so that entries can be told apart.
@@ -84,12 +89,17 @@ export function listServerActions(
   const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.allowedCommands : [])
     .filter(({ syntax }) => /^(?:disk|clock) /.test(syntax))
     .map(({ syntax }) => ({ label: syntax.replace(' n1', ''), command: syntax.replace('n1', `n${id}`) }));
-  const requests = listRequests(scene, commandCount).filter(({ key }) => isUp && (hasAllTools || key === 'w'));
+  // A request that has a button in the toolbox gets no second one here, unless the level also sends it to this server.
+  const requests = listRequests(scene, commandCount).flatMap(({ label, key }) => {
+    const command = `${label} via n${id}`;
+    if (!listRetriedRequests(scene).includes(label)) return [{ label, command, key }];
+    return listLevelCommands(scene).includes(command) ? [{ label: command, command, key }] : [];
+  });
   return [
     ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
     ),
-    ...requests.map((action) => ({ ...action, command: `${action.command} via n${id}` })),
+    ...requests.filter(({ key }) => isUp && (hasAllTools || key === 'w')),
     ...hardwareFaults,
   ];
 }
@@ -118,8 +128,8 @@ export function listMessageActions({ pending }: Frame, id: number): readonly Too
   ];
 }
 
-/** Returns the actions that need no selection. The client requests among them find the leader automatically, and are retried. */
-export function listClusterActions(scene: Scene, commandCount: number): readonly ToolAction[] {
+/** Returns the actions that need no selection. */
+export function listClusterActions(scene: Scene): readonly ToolAction[] {
   // The inspector offers buttons only for the selected message. A command therefore needs its own button here if it applies to
   // future messages, or to several types of message at once.
   const multiMessageCommands = listLevelCommands(scene).filter((command) => {
@@ -128,8 +138,7 @@ export function listClusterActions(scene: Scene, commandCount: number): readonly
     return action.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
-    ...listRequests(scene, commandCount),
-    ...multiMessageCommands.map((command) => ({ label: command, command })),
+    ...[...listRetriedRequests(scene), ...multiMessageCommands].map((command) => ({ label: command, command })),
     { label: 'Heal links', command: 'heal' },
     { label: 'Release held messages', command: 'release' },
     { label: 'Restart all', command: 'restart all' },
@@ -173,7 +182,7 @@ export function listOfferedCommands(view: {
     ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
   );
   const commands = [
-    ...listClusterActions(scene, view.moveCount),
+    ...listClusterActions(scene),
     ...frame.servers.flatMap((server) => listServerActions(scene, frame, server, view.moveCount)),
     ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
     ...ids.flatMap((from) => ids.flatMap((to) => (from === to ? [] : listLinkActions(from, to)))),
