@@ -16,15 +16,15 @@ const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
-    title: 'Replicated state machines',
-    prelude: X_AND_Y_ARE_APPLIED,
-    text: 'These five **servers** act as one key-value store. Each has a **log**, a sequence of commands such as `x=1`, and a **state machine**, which executes them in order. Equal logs give equal states.\n\nRaft makes all servers execute the same commands in the same order, even if some crash and messages are lost or late (§2).',
+    title: 'Five servers, one store',
+    prelude: [],
+    text: 'These five **servers** act as one key-value store. Each has its own copy of the data, and they communicate only by messages.\n\nRaft makes all servers execute the same commands in the same order, even if some crash and messages are lost or late. So their copies stay equal (§2).',
   },
   {
     ...CLUSTER,
     title: 'The election timeout',
     prelude: [],
-    text: 'One server, the **leader**, decides the order of the log. All servers start as **followers**, which only respond.\n\nA follower that hears from no leader for its **election timeout** starts an election. Each timeout is random; the arc shows what is left of it.',
+    text: 'One server, the **leader**, decides the order of the commands. All servers start as **followers**, which only respond.\n\nA follower that hears from no leader for its **election timeout** starts an election. Each timeout is random; the arc shows what is left of it.',
     question: createQuestion('Which server starts an election?', 'n1 (right)', 'n3', 'All five at once'),
     goals: ['candidate'],
     explanation:
@@ -68,14 +68,14 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     ),
     goals: ['equal'],
     explanation:
-      'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2).\n\nIn the paper, a heartbeat is an empty AppendEntries, the message that replicates the log. Our servers send a shorter one, which omits the position in the log (`prevLogIndex` and `prevLogTerm`).',
+      'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2).\n\nIn the paper, a heartbeat is an empty AppendEntries, the message that carries commands to the followers. Our servers send a shorter one, which omits two of its fields (`prevLogIndex` and `prevLogTerm`).',
     solution: ['run until equal'],
   },
   {
     ...CLUSTER,
     title: 'Log entries',
     prelude: N1_LEADS,
-    text: 'A log consists of **entries**. Each has an **index**, its position, and holds a command and the term in which a leader created it.\n\nIndex 1 is a **no-op**, an empty entry with which our leaders begin their term; Figure 2 omits it, and §8 adds it.\n\nNow you are a client: write `x=1`.',
+    text: 'Each server keeps a **log** of **entries**. An entry has an **index**, its position, and holds a command and the term in which a leader created it.\n\nIndex 1 is a **no-op**, an empty entry with which our leaders begin their term; Figure 2 omits it, and §8 adds it.\n\nNow you are a client: write `x=1`.',
     goals: ['copies 1'],
     explanation:
       'n1 appended `x=1` to its log, at index 2 with term 1. It sends the entry to each follower in an **AppendEntries** message. Entries only ever flow from the leader to the followers (§5.3).',
@@ -103,7 +103,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'Applying an entry',
     stopEvents: ['commit'],
     prelude: [...X_IS_SENT, 'run until ok'],
-    text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
+    text: 'A server **applies** an entry by executing its command in its **state machine**, here its copy of the data. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
     question: createQuestion(
       'What does n2 need before it applies `x=1`?',
       'A message from n1 (right)',

@@ -13,6 +13,7 @@ import { Logs } from './logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
+import { listHiddenParts } from './scene.ts';
 import { ViolationSummary, SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
@@ -60,7 +61,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     </button>
   );
   return (
-    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved}>
+    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={listHiddenParts(scene).join(' ')}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
@@ -126,13 +127,16 @@ export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNo
 function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: ReactNode }): ReactNode {
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
-  const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
+  // Until the fields have been introduced, only the student selects a server.
+  const suggestServer = (id: number): Selection =>
+    listHiddenParts(scene).includes('fields') ? undefined : { kind: 'server', id };
+  const [selection, setSelection] = useState(() => suggestServer(findLeader(frame)?.id ?? 1));
   // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
   const [stop, setStop] = useState<PlayerView['stop']>();
   if (stop !== view.stop) {
     setStop(view.stop);
     if (view.stop !== undefined) setSelection({ kind: 'message', id: view.stop.message.id });
-    else if (stop !== undefined && selection?.kind === 'message') setSelection({ kind: 'server', id: stop.message.to });
+    else if (stop !== undefined && selection?.kind === 'message') setSelection(suggestServer(stop.message.to));
   }
   const select = (newSelection: Selection): void => {
     // Time is paused, because the message would otherwise be delivered before the student has read its fields.

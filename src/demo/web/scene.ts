@@ -6,7 +6,8 @@ import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/l
 import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
-import { LANDING_PAGE } from '../lessons/tour.ts';
+import { LEVELS } from '../lessons/levels.ts';
+import { LANDING_PAGE, TOUR } from '../lessons/tour.ts';
 
 /** What the page shows: the start page (`opening`), a page of the tour, a level, or free play (`free`), which has no goals. */
 export interface Scene {
@@ -81,6 +82,28 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     scene: { ...scene, urlFragment: fragment, lesson, recording: recordedRun },
     sharedPlaythrough: { commands: [], endMs },
   };
+}
+
+/** The parts of the picture that need an introduction, each with the word by which the text of a lesson introduces it. */
+const INTRODUCED_PARTS = {
+  logs: '**entries**',
+  fields: '`commitIndex`',
+  nextIndex: '`nextIndex`',
+  matchIndex: '`matchIndex`',
+};
+
+/**
+ * Returns the parts of the picture that a scene hides, because neither its text nor an earlier one has introduced them. The
+ * levels assume the logs and the fields. Free play and a teacher's level hide nothing.
+ */
+export function listHiddenParts({ kind, name }: Scene): readonly string[] {
+  if (kind === 'free' || name === LINKED_LEVEL_NAME) return [];
+  const lessons: readonly LessonSetup[] = kind === 'tour' ? TOUR : LEVELS;
+  const lessonsSoFar = lessons.slice(0, lessons.findIndex((lesson) => lesson.name === name) + 1);
+  return Object.entries(INTRODUCED_PARTS)
+    .filter(([, word]) => !lessonsSoFar.some(({ text }) => text.includes(word)))
+    .map(([part]) => part)
+    .filter((part) => kind === 'tour' || part.endsWith('Index'));
 }
 
 /** Returns the same scene with all Raft rules enabled. */

@@ -33,9 +33,7 @@ const repeatForAllServers = (fact: string): readonly string[] => [1, 2, 3, 4, 5]
 const LOG_WITH_X = 'log no-op@1 x=1@1';
 
 const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
-  'Replicated state machines': {
-    start: [...repeatForAllServers(`${LOG_WITH_X} y=2@1`), ...repeatForAllServers('applied 3')],
-  },
+  'Five servers, one store': { start: repeatForAllServers('follower 0') },
   'The election timeout': {
     start: [...repeatForAllServers('follower 0'), 'n1 times out next'],
     correctAnswer: 'n1',
