@@ -14,7 +14,7 @@ import type { Scene } from './scene.ts';
 import { DiagramSteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
 
-/** Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's text. */
+/** Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task. */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { view, scene, diagram, solvedLevels } = props;
   const { isSolved, notice, lastOutcome, hintCount } = view;
@@ -22,11 +22,12 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
   const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
   const isDiagramShown = diagram !== undefined;
+  const isWon = isSolved && scene.kind === 'level';
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    // On a wide screen the lesson has its own scrollbar, and new feedback must be scrolled into view.
-    const isWide = matchMedia('(min-width: 901px)').matches;
-    if (isWide && !isDiagramShown && (notice !== '' || hintCount > 0 || isSolved))
+    // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been solved.
+    if (isSolved && notice === '') scrollTo(0, 0);
+    else if (!isDiagramShown && (notice !== '' || hintCount > 0))
       feedbackRef.current?.scrollIntoView({ block: 'nearest' });
   }, [notice, hintCount, isSolved, isDiagramShown]);
   const { kind, lesson } = scene;
@@ -42,18 +43,21 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
-        <p className="eyebrow">{formatText(describeScene(scene, diagram))}</p>
+        {isWon && isLevel(lesson) ? (
+          <Goal {...props} level={lesson} />
+        ) : (
+          <p className="eyebrow">{formatText(describeScene(scene, diagram))}</p>
+        )}
         <h1>{diagram?.title ?? lesson.title}</h1>
       </hgroup>
-      <div key={String(isDiagramShown)} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
-        {isDiagramShown ? (
-          <DiagramSteps content={diagram} />
-        ) : (
+      <div key={`${isDiagramShown} ${isWon}`} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
+        {(isWon || !isDiagramShown) && (
           <div className="prose" aria-live="polite">
             <Paragraphs texts={text.split('\n\n')} />
           </div>
         )}
-        {!isDiagramShown && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
+        {isDiagramShown && <DiagramSteps content={diagram} />}
+        {!isDiagramShown && isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         <div className="feedback" role="status" ref={feedbackRef}>
           {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, outcome, forwardingNote]} />}
@@ -62,7 +66,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {kind === 'opening' && !isDiagramShown && <Chapters {...props} />}
       </div>
       {hasTools && <Toolbox {...props} />}
-      {kind === 'level' && (
+      {kind === 'level' && !isDiagramShown && (
         <div className="level-progress wide-only">
           <small>{`${LEVELS.filter(({ name }) => solvedLevels.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
           <LevelProgressMarks {...props} levels={LEVELS} />
@@ -94,7 +98,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
         <b>{isSolved ? 'Solved' : 'Goal'}</b>
         {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · solvable in ${solutionMoveCount}`}`}
       </small>
-      {formatText(`${isSolved ? 'You reached' : 'Reach'} a state in which ${goal}.`)}
+      {!isSolved && formatText(`Reach a state in which ${goal}.`)}
     </p>
   );
 }
