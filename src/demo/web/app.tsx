@@ -61,7 +61,12 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     </button>
   );
   return (
-    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={listHiddenParts(scene).join(' ')}>
+    <div
+      className="app"
+      aria-busy={view.isBusy}
+      data-solved={view.isSolved}
+      data-hidden={listHiddenParts(scene).join(' ')}
+    >
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />

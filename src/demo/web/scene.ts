@@ -86,6 +86,7 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
 
 /** The parts of the picture that need an introduction, each with the word by which the text of a lesson introduces it. */
 const INTRODUCED_PARTS = {
+  roles: '**followers**',
   logs: '**entries**',
   fields: '`commitIndex`',
   nextIndex: '`nextIndex`',
