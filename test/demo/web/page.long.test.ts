@@ -125,7 +125,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^1 of/);
   });
 
-  test('puts the task of a level first on a phone, and hides its question once the level is solved', async () => {
+  test('puts the task of a level between the picture and the buttons on a phone, and hides its question once the level is solved', async () => {
     const page = await openPage(
       at(
         LEVELS.filter(({ question }) => question !== undefined),
@@ -134,7 +134,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       PHONE,
     );
     const topOffsets: number[] = [];
-    for (const part of ['.prose', '.goal', '.prediction', '.stage', 'aside'])
+    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '.inspector-actions'])
       topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
     expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
     expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
