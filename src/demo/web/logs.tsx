@@ -55,7 +55,10 @@ export function Logs(props: LogsProps): ReactNode {
         <small>
           filled: this server knows that the entry is committed
           <br />
-          number: term &ensp; <i className="bar" /> commitIndex
+          number: term
+          <span className="commit-legend">
+            &ensp; <i className="bar" /> commitIndex
+          </span>
         </small>
       </h2>
       <div className="logs-scroll">
