@@ -26,7 +26,8 @@ export interface LogsProps {
 export function Logs(props: LogsProps): ReactNode {
   const { trace, frameIndex, selection, onSelect, isInitiallyExpanded = false } = props;
   const [isExpanded, setExpanded] = useState(isInitiallyExpanded);
-  const capacity = useIsPhone() ? 5 : 6;
+  const isPhone = useIsPhone();
+  const capacity = isPhone ? 5 : 6;
   const frame = trace[frameIndex];
   // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency needed.
   const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
@@ -47,7 +48,8 @@ export function Logs(props: LogsProps): ReactNode {
       );
   const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
   const hasStateMachines = servers.some(({ stateMachine }) => stateMachine !== undefined);
-  const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? 'rows-small' : '';
+  const crowdedClass = isPhone ? 'rows-smallest' : 'rows-small';
+  const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? crowdedClass : '';
   return (
     <>
       <h2 className="logs-title">

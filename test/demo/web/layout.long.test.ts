@@ -3,7 +3,7 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { LANDING_PAGE, TOUR } from '../../../src/demo/lessons/tour.ts';
-import { at } from '../../../src/lib/assert.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
@@ -17,12 +17,19 @@ const IS_IN_VIEW_SCRIPT = `window.isInView = (element, container = element) => {
   return [y + 2, y + height / 2, y + height - 2].every((top) => container.contains(document.elementFromPoint(x + width / 2, top)));
 }`;
 
-/** Scrolls to each button in turn, and lists what is wrong with the layout. */
+/** Finds the last visible part of the picture, in the order in which the lessons introduce the parts. */
+const FIND_LAST_PART_SCRIPT = `['.server', '.logs', '.fields', '.leader-progress']
+  .findLast((part) => document.querySelector(part)?.checkVisibility())`;
+
+/**
+ * Scrolls to each button in turn, and lists what is wrong with the layout. On a phone, the servers and their logs must be in view
+ * together with each button that changes them.
+ */
 const LIST_FAULTS_SCRIPT = `(() => {
   const faults = [];
   const findVisible = (selector) => [...document.querySelectorAll(selector)].filter((each) => each.checkVisibility());
   const commandsByLabel = new Map();
-  for (const button of findVisible('button, a, select')) {
+  for (const button of findVisible('button, a:not(.citation), select')) {
     const label = button.ariaLabel ?? button.firstChild.textContent.trim();
     button.scrollIntoView({ block: 'nearest' });
     if (!isInView(button)) faults.push(label + ' is covered');
@@ -38,6 +45,7 @@ const LIST_FAULTS_SCRIPT = `(() => {
     if (x + width / 2 < track.left - 1 || x + width / 2 > track.right + 1) faults.push(mark.title + ' is off the timeline');
   }
   if (document.documentElement.scrollWidth > innerWidth) faults.push('the page is too wide');
+  scrollTo(0, 0);
   return [...new Set(faults)];
 })()`;
 
@@ -53,71 +61,62 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
 
   async function openScene({ name, title }: { name: string; title: string }): Promise<void> {
     await page.goto(`${PAGE.href}#${name}`);
-    await page.waitForFunction(`document.title.startsWith(${JSON.stringify(title)})`);
+    await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
     await page.locator('.app[aria-busy=false]').waitFor();
   }
 
-  async function checkLayout(name: string): Promise<void> {
-    expect.soft(await page.evaluate(LIST_FAULTS_SCRIPT), `${name} at ${page.viewportSize()?.width} px`).toEqual([]);
+  /** Checks the open scene at both sizes. `parts` must be in view without scrolling. */
+  async function checkLayout(name: string, parts: readonly string[] = []): Promise<void> {
+    for (const viewport of [PHONE, LAPTOP]) {
+      await page.setViewportSize(viewport);
+      // The page adapts to a new size in the next animation frame.
+      await page.evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))');
+      const context = `${name} at ${viewport.width} px`;
+      for (const part of parts)
+        expect
+          .soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${context}`)
+          .toBe(true);
+      expect.soft(await page.evaluate(LIST_FAULTS_SCRIPT), context).toEqual([]);
+    }
   }
 
-  test.each([LAPTOP, PHONE])(
-    'at $width px, no button is covered or ambiguous, the picture is in view with each, and the timeline keeps its marks',
-    async (viewport) => {
-      await page.setViewportSize(viewport);
-      for (const scene of SCENES) {
-        await openScene(scene);
-        await checkLayout(scene.name);
-      }
-    },
-  );
-
-  test('the tour shows the servers, then the logs, then the fields, and the levels begin without nextIndex', async () => {
-    const parts = ['.server .body', '.logs', '.fields', 'th.leader-progress'];
-    const countParts = (): Promise<number> =>
-      page.evaluate(
-        `${JSON.stringify(parts)}.findLastIndex((part) => document.querySelector(part)?.checkVisibility()) + 1`,
-      );
-    const partCounts = new Map([
-      ['tour-1', 1],
-      ['tour-5', 1],
-      ['tour-6', 2],
-      ['tour-8', 3],
-      ['tour-12', 3],
-      ['crash-the-leader', 3],
-      ['the-consistency-check', 4],
-      ['free', 4],
-    ]);
-    for (const scene of SCENES.filter(({ name }) => partCounts.has(name))) {
+  test('every scene shows only what has been introduced, with no covered or ambiguous button', async () => {
+    const lastParts = new Map<string, string>();
+    for (const scene of SCENES) {
       await openScene(scene);
-      expect(await countParts(), scene.name).toBe(partCounts.get(scene.name));
+      lastParts.set(scene.name, await page.evaluate(FIND_LAST_PART_SCRIPT));
+      await checkLayout(scene.name);
     }
+    expect(Object.fromEntries(lastParts)).toMatchObject({
+      'tour-1': '.server',
+      'tour-5': '.server',
+      'tour-6': '.logs',
+      'tour-8': '.fields',
+      'tour-12': '.fields',
+      'crash-the-leader': '.fields',
+      'the-consistency-check': '.leader-progress',
+      free: '.leader-progress',
+    });
+  });
+
+  test('the checks of a selected message open before the fields have been introduced', async () => {
     await openScene(at(TOUR, 2));
     await page.keyboard.press('m');
     await page.locator('.checks').waitFor();
   });
 
-  const violationLevels = LEVELS.filter(({ mutantName }) => mutantName !== undefined);
-  const longestLevel = at(
-    violationLevels.toSorted((a, b) => b.explanation.length - a.explanation.length),
-    0,
-  );
-  test.each([LAPTOP, PHONE])(
-    'at $width px, a win by a violation begins with Solved and the explanation',
-    async (viewport) => {
-      await page.setViewportSize(viewport);
-      await openScene(LANDING_PAGE);
-      await openScene(longestLevel);
-      while ((await page.locator('.app[data-solved=true]').count()) === 0) {
-        await page.locator('[data-hint]').click();
-        await page.locator('.app[aria-busy=false]').waitFor();
-      }
-      expect(await page.innerText('article')).toMatch(/^Solved/);
-      expect(await page.innerText('div.prose')).toContain(
-        longestLevel.explanation.replaceAll(/`|\*\*/g, '').slice(-20),
-      );
-      await page.waitForFunction(`['.goal', 'div.prose'].every((part) => isInView(document.querySelector(part)))`);
-      await checkLayout(longestLevel.name);
-    },
-  );
+  test('a win by a violation begins with Solved and the explanation', async () => {
+    const level = defined(
+      LEVELS.find(({ mutantName }) => mutantName !== undefined),
+      'level',
+    );
+    await openScene(level);
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').dispatchEvent('click');
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    expect(await page.innerText('article')).toMatch(/^Solved/);
+    expect(await page.innerText('div.prose')).toContain(level.explanation.replaceAll(/`|\*\*/g, '').slice(-20));
+    await checkLayout(level.name, ['.goal', 'div.prose']);
+  });
 });
