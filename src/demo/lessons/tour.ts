@@ -186,16 +186,16 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     stopEvents: ['rejected AppendEntries', 'rejection reply'],
     prelude: [
       ...N1_LEADS,
-      'crash n5',
+      'cut n1>n5',
       'set x 1 via n1',
       'run until ok',
       'set y 2 via n1',
-      'run 100ms',
+      'run until n2 committed 3',
       'timeout n2',
       'run until leader n2',
-      'run 100ms',
+      'heal',
     ],
-    text: 'n5 was down, and missed two entries. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send, is 4.\n\nEach AppendEntries also names the entry before the new ones, by `prevLogIndex` and `prevLogTerm`. Next, n5 restarts.',
+    text: 'n5 has missed two entries. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send, is 4.\n\nSo n2 sends only its no-op. Each AppendEntries also names the entry before the new ones, by `prevLogIndex` and `prevLogTerm`.',
     question: createQuestion(
       'What does n5 do with the entry for index 4?',
       'It stores it, and leaves a gap',
@@ -205,7 +205,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     goals: ['n5 rejected AppendEntries', 'equal'],
     explanation:
       'A follower rejects AppendEntries unless it has an entry at `prevLogIndex` with the term `prevLogTerm`. This is the **consistency check**.\n\nn2 lowered `nextIndex` and retried from index 2, where the check passed. The paper goes back one entry per rejection; our leader skips several (§5.3).',
-    solution: ['restart n5', 'run until equal'],
+    solution: ['run until equal'],
   },
   {
     ...CLUSTER,

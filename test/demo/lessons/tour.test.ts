@@ -96,9 +96,13 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
     end: [...repeatForAllServers(`${LOG_WITH_X} no-op@2`), 'client unknown'],
   },
   'A follower that is behind': {
-    start: ['n5 crashed', 'n5 log no-op@1', 'n2 leader 2', `n2 ${LOG_WITH_X} y=2@1 no-op@2`, 'n2 sends n5 index 4'],
+    start: ['n5 log no-op@1', 'n2 leader 2', `n2 ${LOG_WITH_X} y=2@1 no-op@2`, 'n2 sends n5 index 4'],
     correctAnswer: 'It rejects it',
-    end: [...repeatForAllServers(`${LOG_WITH_X} y=2@1 no-op@2`), 'n5 received entries from 2'],
+    end: [
+      ...repeatForAllServers(`${LOG_WITH_X} y=2@1 no-op@2`),
+      'n5 received entries from 4',
+      'n5 received entries from 2',
+    ],
   },
   'The safety properties': { start: ['n1 leader 1'] },
 };

@@ -78,9 +78,9 @@ describe('a stop at a message', () => {
 });
 
 test('a response to the client does not pause a level', async () => {
-  const player = await openPlayer('an-overwritten-write');
+  const player = await openPlayer('a-stale-read');
   player.setSpeed(0.2);
-  await player.runCommand('set x 1 via n1');
+  await player.runCommand('get x via n1');
   await playUntilPaused(player);
   expect(player.view.notice).not.toContain('response');
 });
