@@ -9,7 +9,6 @@ import { parseCommand } from '../../sim/script/commands.ts';
 import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
 import type { Executor } from '../../sim/script/executor.ts';
-import type { StopEvent } from './message-stops.ts';
 
 /** A question that asks the student for a prediction. The run then shows which answer is right. */
 export interface Question {
@@ -33,8 +32,8 @@ export interface LessonSetup extends RunSetup {
   readonly question?: Question;
   /** The goals are conditions in script syntax. The lesson is solved as soon as all of them hold. */
   readonly goals: readonly string[];
-  /** The events that the lesson is about. Playback stops at the message that causes each of them, once after every move. */
-  readonly stopEvents?: readonly StopEvent[];
+  /** The keys of `STOP_EVENTS` that the lesson is about. Playback stops at each of them, at most once between two moves. */
+  readonly stopEvents?: readonly string[];
   /** Each hint reveals more than the previous one. */
   readonly hints: readonly string[];
   /** The explanation that is shown once the lesson is solved. */

@@ -126,7 +126,7 @@ export function parseLevel(source: string): Level {
     goals: getLines('goal').map(validateGoal),
     stopEvents: getLines('stop')
       .flatMap(splitList)
-      .map((line) => parseWord(line, 'event', STOP_EVENTS)),
+      .map((line) => parseWord(line, 'event', Object.keys(STOP_EVENTS))),
     wrongAttempts: getLines('try').map(parseWrongAttempt),
     nearMisses: getLines('near-miss').map(parseNearMiss),
     prelude: getLines('preludeCommands').map(validateCommand),

@@ -11,22 +11,8 @@ interface Delivery extends Message, DeliveryPreview {
   readonly replyKind: Message['kind'] | undefined;
 }
 
-/** The kinds of event that a lesson can name, in the words of the `# stop` header. */
-export const STOP_EVENTS = [
-  'granted vote',
-  'refused vote',
-  'heartbeat',
-  'rejected AppendEntries',
-  'rejection reply',
-  'overwrite',
-  'commit',
-  'step down',
-  'InstallSnapshot',
-  'skipped check',
-] as const;
-export type StopEvent = (typeof STOP_EVENTS)[number];
-
-const EVENT_TESTS: Readonly<Record<StopEvent, (delivery: Delivery) => boolean>> = {
+/** Maps each event that a `# stop` header can name to a test of whether a delivery is that event. */
+export const STOP_EVENTS: Readonly<Record<string, (delivery: Delivery) => boolean>> = {
   'granted vote': ({ name, replyKind }) => name === 'RequestVote' && replyKind === 'accepted',
   'refused vote': ({ name, replyKind }) => name === 'RequestVote' && replyKind !== 'accepted',
   heartbeat: ({ name }) => name === 'Heartbeat',
@@ -46,7 +32,7 @@ const LEAD_MS = 0.01;
 
 /** The moment just before a message arrives, and the lesson text that says what its receiver will do. */
 export interface MessageStop {
-  readonly event: StopEvent;
+  readonly event: string;
   readonly message: Message;
   readonly atMs: number;
   readonly text: string;
@@ -56,7 +42,7 @@ export interface MessageStop {
 export function findMessageStop(
   trace: Trace,
   afterMs: number,
-  events: readonly StopEvent[],
+  events: readonly string[],
   variant: RaftVariant,
 ): MessageStop | undefined {
   for (let i = Math.max(1, trace.findLastIndex(({ atMs }) => atMs <= afterMs) + 1); i < trace.length; i++) {
@@ -68,7 +54,7 @@ export function findMessageStop(
       if (before === undefined || after === undefined || lacksHandshake === true) continue;
       const preview = previewDelivery(message, previousFrame, variant);
       const replyKind = frame.sent.find(({ to, rpc }) => to === message.from && rpc === message.rpc)?.kind;
-      const event = events.find((each) => EVENT_TESTS[each]({ ...message, ...preview, before, after, replyKind }));
+      const event = events.find((each) => STOP_EVENTS[each]?.({ ...message, ...preview, before, after, replyKind }));
       if (event === undefined) continue;
       const failedCheck = preview.checks.findLast(({ isMet }) => !isMet);
       const text = `The selected **${message.name}** from n${message.from} is about to arrive. ${preview.summary}.`;

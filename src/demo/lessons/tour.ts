@@ -11,6 +11,7 @@ const N1_LEADS = ['run until leader n1', 'run until equal'];
 const X_IS_APPLIED = [...N1_LEADS, 'set x 1 via n1', 'run until ok', 'run until equal'];
 const X_AND_Y_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
 const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
+const N5_IS_BEHIND = [...N1_LEADS, 'cut n1>n5', 'set x 1 via n1', 'run until ok', 'set y 2 via n1'];
 const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 
 const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
@@ -184,23 +185,13 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     ...CLUSTER,
     title: 'A follower that is behind',
     stopEvents: ['rejected AppendEntries', 'rejection reply'],
-    prelude: [
-      ...N1_LEADS,
-      'cut n1>n5',
-      'set x 1 via n1',
-      'run until ok',
-      'set y 2 via n1',
-      'run until n2 committed 3',
-      'timeout n2',
-      'run until leader n2',
-      'heal',
-    ],
+    prelude: [...N5_IS_BEHIND, 'run until n2 committed 3', 'timeout n2', 'run until leader n2', 'heal'],
     text: 'n5 has missed two entries. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send, is 4.\n\nSo n2 sends only its no-op. Each AppendEntries also names the entry before the new ones, by `prevLogIndex` and `prevLogTerm`.',
     question: createQuestion(
-      'What does n5 do with the entry for index 4?',
-      'It stores it, and leaves a gap',
-      'It appends it at index 2',
-      'It rejects it (right)',
+      'What does n5 do with this entry?',
+      'Stores it at index 4',
+      'Stores it at index 2',
+      'Rejects it (right)',
     ),
     goals: ['n5 rejected AppendEntries', 'equal'],
     explanation:

@@ -10,7 +10,7 @@ import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
-import { findMessageStop, type MessageStop, type StopEvent } from '../lessons/message-stops.ts';
+import { findMessageStop, type MessageStop } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { getPauseText, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
@@ -109,7 +109,7 @@ export class Player {
    */
   #tourScript: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
   /** The lesson's events at which playback has not stopped since the last move. */
-  #stopEvents: readonly StopEvent[] = [];
+  #stopEvents: readonly string[] = [];
   #idleMs = 0;
 
   /** The executor of the current run, with which `lesson check` evaluates conditions. */

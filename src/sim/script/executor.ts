@@ -87,8 +87,7 @@ export class Executor implements ActionContext {
   readonly #hasMissedResponses: boolean;
   readonly #testServer: TestServerContext | undefined;
   #lastRequest: LastRequest | undefined;
-  #requestCount = 0;
-  #responseCount = 0;
+  #pendingRequestCount = 0;
 
   constructor(cluster: InteractiveCluster, testServer?: TestServerContext) {
     this.#testServer = testServer;
@@ -122,14 +121,9 @@ export class Executor implements ActionContext {
     };
   }
 
-  /** The number of the user's requests that have ended. */
-  get responseCount(): number {
-    return this.#responseCount;
-  }
-
   /** Whether a request of the user is pending. */
   get isWaiting(): boolean {
-    return this.#responseCount < this.#requestCount;
+    return this.#pendingRequestCount > 0;
   }
 
   /** The status of the user's last request, or undefined before the first one. */
@@ -224,7 +218,7 @@ export class Executor implements ActionContext {
     const write = request.kind === 'get' ? undefined : createTrackedWrite(request, this.cluster.view());
     const trackedRequest: LastRequest = { atMs: this.clock.nowMs(), status: 'waiting', write };
     this.#lastRequest = trackedRequest;
-    this.#requestCount += 1;
+    this.#pendingRequestCount += 1;
     try {
       const result = await sendRequest(request, this.#getClient(via, request), this.history);
       trackedRequest.status = 'ok';
@@ -234,7 +228,7 @@ export class Executor implements ActionContext {
       trackedRequest.status = classifyRequestError(error);
       throw error;
     } finally {
-      this.#responseCount += 1;
+      this.#pendingRequestCount -= 1;
     }
   }
 

@@ -97,7 +97,7 @@ const EXPECTED_FACTS_BY_TITLE: Readonly<Record<string, ExpectedPageFacts>> = {
   },
   'A follower that is behind': {
     start: ['n5 log no-op@1', 'n2 leader 2', `n2 ${LOG_WITH_X} y=2@1 no-op@2`, 'n2 sends n5 index 4'],
-    correctAnswer: 'It rejects it',
+    correctAnswer: 'Rejects it',
     end: [
       ...repeatForAllServers(`${LOG_WITH_X} y=2@1 no-op@2`),
       'n5 received entries from 4',
