@@ -72,6 +72,7 @@ describe('parseLevel()', () => {
     expect(level).toEqual({
       name: 'two-kings-again',
       title: 'Two kings, again',
+      stopEvents: [],
       nodes: 3,
       seed: 1,
       timeoutOrder: [1, 2],
