@@ -128,7 +128,8 @@ export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
       name === 'preVote' ||
       name === 'checkQuorum' ||
       name === 'stickiness' ||
-      name === 'noop'
+      name === 'noop' ||
+      name === 'restoresCommit'
     )
       config[name] = value === 'on';
     else config[name] = Number(value);
