@@ -68,8 +68,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await ann.reload();
     await ann.getByText('Your teacher will reveal').waitFor();
     await ann.getByRole('button', { name: 'Next', exact: true }).waitFor();
-    expect(await ann.locator('.app').getAttribute('data-solved')).toBe('false');
     await ann.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    expect(await ann.locator('.app').getAttribute('data-solved')).toBe('false');
 
     // Even a browser that has forgotten its first answer cannot vote again.
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
