@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
+import { transform } from 'lightningcss';
 import { build } from 'rolldown';
 
 function bundle(dir, input, external, chunkFileNames = '[name].js') {
@@ -54,8 +55,8 @@ writeFileSync('dist/oxide-kv.html', renderPage(page));
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */
 function bundlePage() {
   const shims = resolve('src/demo/web/node-shims.ts');
-  // The shims replace the modules of Node.js, directories and ports, and the connection to a real etcd.
-  const replaced = /^node:|\/(?:cluster-directory|virtual-servers|etcd\/connection)\.ts$/;
+  // The shims replace the modules of Node.js, directories, ports and backup files, and the connection to a real etcd.
+  const replaced = /^node:|\/(?:cluster-directory|virtual-servers|bolt-file|etcd\/connection)\.ts$/;
   return build({
     input: 'src/demo/web/main.tsx',
     platform: 'browser',
@@ -84,11 +85,12 @@ function renderPage(bundled) {
       .filter((name) => name.endsWith('.css'))
       .toSorted(),
   ]);
+  const style = transform({ code: Buffer.from([...sheets].map(read).join('')), minify: true }).code;
   // In HTML these would end the script, or begin a comment.
   const script = bundled.output[0].code.replaceAll('</script', '<\\/script').replaceAll('<!--', '<\\x21--');
   const html = read('index.html')
     .replace('HASH', () => `sha256-${createHash('sha256').update(script).digest('base64')}`)
-    .replace('<style></style>', () => `<style>${[...sheets].map(read).join('')}</style>`)
+    .replace('<style></style>', () => `<style>${style.toString()}</style>`)
     .replace('<script></script>', () => `<script>${script}</script>`);
   // The byte order mark overrides a wrong charset from a web server, with which the script would not match its hash.
   return `\u{feff}${html}<!--\n${collectLicenses([bundled])}-->\n`;

@@ -56,5 +56,8 @@ export class AsyncLocalStorage<T> {
 export const [connect, isIP, types] = [undefined, undefined, undefined];
 export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
 
+/** The page saves no backups. */
+export const encodeBoltFile = undefined;
+
 /** A page has no process, so every property of `process` that the store reads is undefined. */
 export const process = {};
