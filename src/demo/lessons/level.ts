@@ -187,6 +187,11 @@ export function isLevel(lesson: LessonSetup): lesson is Level {
   return 'allowedCommands' in lesson;
 }
 
+/** Whether a lesson asks for a violation and for more, so that its run goes on to show what the violation leads to. */
+export function runsOnAfterViolation({ goals }: LessonSetup): boolean {
+  return goals.length > 1 && goals.some((goal) => goal.startsWith('violated'));
+}
+
 /** Whether a script line acts on the cluster, rather than only advancing time. */
 export function actsOnCluster(line: string): boolean {
   return parseAction(line).kind !== 'runFor';

@@ -190,7 +190,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     question: createQuestion(
       'What does n5 do with this entry?',
       'Stores it at index 4',
-      'Stores it at index 2',
+      'Buffers it for later',
       'Rejects it (right)',
     ),
     goals: ['n5 rejected AppendEntries', 'equal'],

@@ -2,9 +2,12 @@
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
 import { previewDelivery } from '../lessons/delivery-preview.ts';
 import { type DiagramContent, buildDiagramContent } from '../lessons/diagram-content.ts';
+import { FIGURE_8_NAME, listFigureSteps } from '../lessons/figure-8.ts';
+import { runsOnAfterViolation } from '../lessons/level.ts';
 import { useClassroom } from './classroom.tsx';
 import { Cluster, findLeader } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
+import { FigureSteps } from './figure-8.tsx';
 import type { Selection } from './glyphs.tsx';
 import { Header } from './header.tsx';
 import { Inspector } from './inspector.tsx';
@@ -78,11 +81,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
           viewToggle={viewToggle}
         />
       ) : (
-        <main className="stage wide">
-          {viewToggle}
-          <SpaceTimeDiagram content={diagram} />
-          <ViolationSummary content={diagram} />
-        </main>
+        <DiagramPane {...panelProps} diagram={diagram} viewToggle={viewToggle} />
       )}
       <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
       {dialog !== undefined && <Dialogs name={dialog} {...panelProps} />}
@@ -96,11 +95,14 @@ export function App({ player }: { readonly player: Player }): ReactNode {
  */
 function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
-  // A violation opens the diagram automatically. If the student opens or closes the diagram, that choice applies until the scene
-  // or the violation changes.
-  const sceneAndViolationKey = `${scene?.urlFragment} ${violation?.text}`;
+  // A violation opens the diagram automatically, unless the level goes on. If the student opens or closes the diagram, that
+  // choice applies until the scene or the violation changes.
+  const isRunningOn = scene !== undefined && runsOnAfterViolation(scene.lesson) && !view.isSolved;
+  const finalViolation = isRunningOn ? undefined : violation;
+  const sceneAndViolationKey = `${scene?.urlFragment} ${finalViolation?.text}`;
   const [choice, setChoice] = useState({ sceneAndViolationKey, isShown: false });
-  const shouldShow = choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : violation !== undefined;
+  const shouldShow =
+    choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : finalViolation !== undefined;
   const isVisible = shouldShow && !isPlaying && trace.length > 0;
   const mutantName = scene?.lesson.mutantName;
   const diagram = useMemo(
@@ -124,6 +126,19 @@ export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNo
       <a className="button primary" href="#opening">
         Go to the start page
       </a>
+    </main>
+  );
+}
+
+/** The space-time diagram. In Figure 8, the logs at each step stand above it, and replace the final logs at its end. */
+function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: ReactNode }): ReactNode {
+  const isFigure8 = props.scene.name === FIGURE_8_NAME;
+  return (
+    <main className="stage wide">
+      {isFigure8 && <FigureSteps steps={listFigureSteps(props.view.trace)} />}
+      {props.viewToggle}
+      <SpaceTimeDiagram content={props.diagram} hasFinalLogs={!isFigure8} />
+      <ViolationSummary content={props.diagram} />
     </main>
   );
 }

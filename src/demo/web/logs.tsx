@@ -183,7 +183,10 @@ function Row(props: RowProps): ReactNode {
   );
 }
 
-function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { column: Column }): ReactNode {
+type CellProps = Pick<RowProps, 'server' | 'removedEntries' | 'incomingEntries'> & { readonly column: Column };
+
+/** Draws what a server has at the index of a column. It must be inside a table of the class `logs`. */
+export function Cell({ server, column, removedEntries, incomingEntries }: CellProps): ReactNode {
   const index = column.first;
   const entry = findEntry(server, index);
   if (column.isCollapsed) return entry && <div className="folded">⋯</div>;

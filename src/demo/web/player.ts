@@ -9,7 +9,7 @@ import type { Executor } from '../../sim/script/executor.ts';
 import { describeOutcome } from '../../sim/script/script.ts';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
-import { isLevel } from '../lessons/level.ts';
+import { isLevel, runsOnAfterViolation } from '../lessons/level.ts';
 import { findMessageStop, type MessageStop } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { getPauseText, watchForPause } from '../lessons/pauses.ts';
@@ -441,7 +441,8 @@ export class Player {
     const isTourDone = this.#tourScript?.actions.length === 0 || (solution.length === 0 && question === undefined);
     const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
     const violation = run.executor.time.violation();
-    const shouldPause = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
+    const isNewViolation = violation !== undefined && view.violation === undefined;
+    const shouldPause = isSolved !== view.isSolved || (isNewViolation && !runsOnAfterViolation(scene.lesson));
     const isPlaying = view.isPlaying && !shouldPause;
     if (!isPlaying) this.#findPauseReason = undefined;
     const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };

@@ -20,6 +20,7 @@ function computeGeometry(
   content: DiagramContent,
   deliveries: DiagramContent['deliveries'],
   isPhone: boolean,
+  hasFinalLogs: boolean,
 ): DiagramGeometry {
   const size = isPhone ? PHONE_SIZE : WIDE_SIZE;
   const entries = content.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
@@ -27,7 +28,7 @@ function computeGeometry(
   const maxIndex = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...content.conflictIndexes));
   const first = Math.max(1, Math.min(maxIndex - 1, ...content.conflictIndexes) - 1);
   const last = Math.min(maxIndex, Math.max(first + 2, ...content.conflictIndexes), first + 4);
-  const logIndexes = Array.from({ length: last - first + 1 }, (_, i) => first + i);
+  const logIndexes = Array.from({ length: hasFinalLogs ? last - first + 1 : 0 }, (_, i) => first + i);
   const shownEntries = entries.filter(({ index }) => logIndexes.includes(index));
   const cellLength = isPhone ? 46 : Math.max(52, ...shownEntries.map(({ command }) => measureCommand(command))) + 4;
   const margins = 100 + logIndexes.length * cellLength;
@@ -47,8 +48,9 @@ function computeGeometry(
   return { ...layout, content, isPhone, laneSpacing, logIndexes, cellLength, bottomRight, toPoint };
 }
 
-/** Draws the space-time diagram and its legend. */
-export function SpaceTimeDiagram({ content }: { readonly content: DiagramContent }): ReactNode {
+/** Draws the space-time diagram and its legend. By default, each lane ends in the final log of its server. */
+export function SpaceTimeDiagram(props: { content: DiagramContent; hasFinalLogs?: boolean }): ReactNode {
+  const { content, hasFinalLogs = true } = props;
   const isPhone = useIsPhone();
   const [isShowingAll, setShowingAll] = useState(false);
   const allDeliveries = useMemo(
@@ -57,8 +59,8 @@ export function SpaceTimeDiagram({ content }: { readonly content: DiagramContent
   );
   const geometry = useMemo(() => {
     const deliveries = new Set([...content.deliveries, ...(isShowingAll ? allDeliveries.slice(-MESSAGES_MAX) : [])]);
-    return computeGeometry(content, [...deliveries], isPhone);
-  }, [content, allDeliveries, isShowingAll, isPhone]);
+    return computeGeometry(content, [...deliveries], isPhone, hasFinalLogs);
+  }, [content, allDeliveries, isShowingAll, isPhone, hasFinalLogs]);
   // A diagram that is much too long scrolls, instead of shrinking to an unreadable size.
   const stretch = geometry.bottomRight[0] / WIDE_SIZE.length;
   const [tabIndex, minWidth] = stretch > 1.25 ? [0, `${stretch * 90}%`] : [];
@@ -77,7 +79,7 @@ export function SpaceTimeDiagram({ content }: { readonly content: DiagramContent
           {geometry.serverIds.map((id) => (
             <Lane key={id} geometry={geometry} id={id} />
           ))}
-          <FinalLogs {...geometry} />
+          {hasFinalLogs && <FinalLogs {...geometry} />}
         </svg>
       </div>
       <div className="legend">

@@ -14,6 +14,8 @@ export interface Selector {
   readonly links: readonly { readonly from: NodeId; readonly to: NodeId }[];
   readonly kinds: readonly string[];
   readonly selection: MatchSelection;
+  /** If this is set, only Raft messages of this term match. */
+  readonly term?: number;
 }
 
 type MessageKindName =
@@ -71,8 +73,8 @@ export function getEnvelopeKindName(envelope: Envelope): string {
 }
 
 /**
- * Parses a selector such as `append n1>n2`, `vote 1>`, `next votes from n2` or `2nd append n1>n2`. A plural selects all related
- * kinds: `votes` matches `vote`, `preVote`, and the replies to both.
+ * Parses a selector such as `append n1>n2`, `vote 1>`, `next votes from n2` or `2nd append n1>n2 in term 3`. A plural selects
+ * all related kinds: `votes` matches `vote`, `preVote`, and the replies to both.
  *
  * @returns undefined if the text contains a token that is not a link, a kind of message, or a position such as `next`
  */
@@ -80,7 +82,8 @@ export function parseSelector(text: string): Selector | undefined {
   const links: Selector['links'][number][] = [];
   const kinds: string[] = [];
   let selection: Selector['selection'] = 'all';
-  const normalizedText = text.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
+  const [, textWithoutTerm = text, term] = /^(.*)\bin term (\d{1,9})$/.exec(text) ?? [];
+  const normalizedText = textWithoutTerm.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
   for (const token of normalizedText.split(/\s+/).filter((each) => each !== '')) {
     const [sender = '', receiver] = token.split('>');
     const from = sender === '' ? 0 : parseNodeId(sender);
@@ -92,7 +95,7 @@ export function parseSelector(text: string): Selector | undefined {
     else if (Object.hasOwn(MESSAGE_KIND_NAMES, token.replace(/s$/, ''))) kinds.push(token);
     else return undefined;
   }
-  return { links, kinds, selection };
+  return { links, kinds, selection, ...(term !== undefined && { term: Number(term) }) };
 }
 
 /** Formats a number as an ordinal, such as `2nd`. */
@@ -102,7 +105,7 @@ export function formatOrdinal(n: number): string {
 }
 
 /** Formats a selector in the syntax that {@link parseSelector} parses. */
-export function formatSelector({ links, kinds, selection }: Selector): string {
+export function formatSelector({ links, kinds, selection, term }: Selector): string {
   const linkTexts = links.map(({ from, to }) => {
     if (to === 0) return `from n${from}`;
     return from === 0 ? `to n${to}` : `n${from}>n${to}`;
@@ -111,10 +114,11 @@ export function formatSelector({ links, kinds, selection }: Selector): string {
     ...(selection === 'all' ? [] : [typeof selection === 'number' ? formatOrdinal(selection) : selection]),
     ...kinds,
     ...linkTexts,
+    ...(term === undefined ? [] : [`in term ${term}`]),
   ].join(' ');
 }
 
-/** Whether a selector matches a message with this sender, receiver and kind. */
+/** Whether a selector matches a message with this sender, receiver and kind. The term is not compared. */
 export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
   const isOnLink = links.some((link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to));
   const isOfKind = kinds.some(
@@ -126,7 +130,9 @@ export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: No
 
 /** Converts a selector to a predicate on messages in flight. */
 export function createMessageFilter(selector: Selector): MessageFilter<InFlightMessage> {
-  return ({ from, to, envelope }) => matchesSelector(selector, from, to, getEnvelopeKindName(envelope));
+  return ({ from, to, envelope }) =>
+    matchesSelector(selector, from, to, getEnvelopeKindName(envelope)) &&
+    (selector.term === undefined || (envelope.kind === 'raft' && envelope.message.term === selector.term));
 }
 
 /** A placeholder for the node that is the leader when a command is executed. */

@@ -31,12 +31,7 @@ run until follower n1`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # extensions: pre-vote, check-quorum, stickiness
 # tools: heal, cut n1>n2, isolate
-# text: The same run, two seconds later, with three extensions. **Pre-vote**: a server asks for support before it begins a term. **Leader stickiness**: a server that hears from a leader supports no candidate. **Check-quorum**: a leader counts who responds. Try the last level’s move, then find a way to make n1 step down.
-# question: At least how many followers must lose touch with n1 before it steps down?
-# answer: One
-# answer: Two
-# answer: Three (right)
-# answer: Four
+# text: n5 is isolated again. With **pre-vote**, a server asks for support before it begins a term. With **leader stickiness**, a server that hears from a leader refuses. With **check-quorum**, a leader counts who responds. Make n1 step down now.
 # goal: follower n1
 # hint: No majority has granted a PreVote of n5, so it is still in term 1. Its return shows n1 no higher term.
 # hint: n1 leads as long as a majority responds to its heartbeats, counting itself.
@@ -44,7 +39,7 @@ run until follower n1`,
 # try: heal => leader n1 in term 1; follower n5; not term 2; equal => n5 is back, and n1 still leads: without a majority for its PreVote, n5 never left term 1. Take the majority away from n1 instead.
 # try: cut n1>n2 => leader n1 in term 1; not follower n2 => n2 misses its heartbeats, but n3 and n4 still hear from n1, and refuse its PreVote. With them, n1 still has a majority. Take it away.
 # why: n1 stays the leader until three of its four followers are out of touch, which costs it its majority. Then check-quorum makes it step down after an election timeout, so that its clients can look elsewhere. Fewer servers cannot depose it: the others refuse their PreVote, so no term rises.
-# reference: Ongaro's thesis §9.6, thesis §4.2.3, thesis §6.2
+# reference: Ongaro's thesis §9.6, thesis §6.2
 ${N5_IS_ISOLATED}
 run 2s
 # solution

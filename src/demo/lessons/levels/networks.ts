@@ -1,4 +1,10 @@
 /** Levels in which messages are duplicated or delayed, and Figure 8 of the paper. See level.ts for the format. */
+
+/** Returns the near miss of Figure 8 in which a follower knows that `x=7` is committed, and so refuses to overwrite it. */
+function describeInformedFollower(name: string): string {
+  return `# near-miss: ${name} committed 2; ${name} has entry 2 of term 2; n5 has entry 2 of term 3 => ${name} has learned that \`x=7\` is committed. Unlike the servers of the paper, ours halt rather than overwrite such an entry. Go back, and crash n1 as soon as its own commitIndex is 2.`;
+}
+
 export const NETWORK_LEVELS: readonly string[] = [
   `# A vote counted twice
 # cluster: 5 nodes, n3 n1 first
@@ -87,28 +93,31 @@ run 2s`,
 # broken: commits-old-terms-by-counting
 # no-op: off
 # stop: skipped check, overwrite
-# tools: crash, restart, set, timeout, release
-# text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the figure, leaders add no no-op. Entries that n5 sends are held back. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then elect a leader without it.
+# tools: crash, restart, set, timeout
+# text: This is step (a) of the figure: n1 leads term 2, and \`x=7\` at index 2 has reached only n2. As in the figure, leaders add no no-op. What n5 appends in term 3 reaches nobody. **In this level, a leader commits any entry that a majority stores, even of an earlier term.** Commit \`x=7\`, then get it overwritten.
 # question: What makes the log of a candidate without \`x=7\` good enough for a voter that has it?
 # answer: A higher \`currentTerm\`
 # answer: A higher \`lastLogIndex\`
 # answer: A higher \`lastLogTerm\` (right)
 # goal: violated Leader Completeness
+# goal: equal
 # hint: (b) Crash n1. n2 to n4 have slow clocks, so n5 times out, and wins term 3 with the votes of n3, n4 and itself. Send it a write, for index 2.
 # hint: (c) Crash n5 and restart n1. n1 loses term 3, in which n3 and n4 voted for n5. It wins term 4, and replicates \`x=7\`. Do not write in term 4.
-# hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it.
+# hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it. Let it replicate its log.
 # try: crash n1; run until leader n5; crash n5; restart n1 => n5 crashed; n5 lacks entry 2 of term 3 => n5 crashed before it had an entry of term 3. Without one, it cannot win against servers that have \`x=7\`.
-# near-miss: 3 copies of entry 3 of term 4; 3 copies of entry 2 of term 2 => This is case (e) of the figure: an entry of term 4 is on a majority, so n5 cannot win, and \`x=7\` is safely committed. Go back, and let no write reach n1 in term 4.
+# near-miss: 3 copies of entry 3 of term 4; 3 copies of entry 2 of term 2 => This is case (e) of the figure: an entry of term 4 is on a majority, so n5 cannot win, and \`x=7\` is safely committed. “Diagram” shows its logs. Go back, and let no write reach n1 in term 4.
+${['n2', 'n3', 'n4'].map(describeInformedFollower).join('\n')}
+# near-miss: violated Leader Completeness; leader n5; n5 lacks entry 2 of term 2 => n5 leads without the committed \`x=7\`, which violates Leader Completeness. Let time run, and watch index 2.
 # near-miss: 3 copies of entry 2 of term 2; n5 lacks entry 2 of term 3 => \`x=7\` is on a majority, and n5 has no entry of term 3 with which to overwrite it. Go back: n5 needs such an entry at index 2, and must be down while n1 leads.
-# near-miss: leader n5; n5 in term 5; n5 has entry 2 of term 3 => n5 has won, but \`x=7\` was never committed, so it may be overwritten. Go back to (c), and wait until n1’s commitIndex is 2.
+# near-miss: leader n5; n5 in term 5; n5 has entry 2 of term 3; not violated => n5 has won, but \`x=7\` was never committed, so it may be overwritten. Go back to (c), and wait until n1’s commitIndex is 2.
 # near-miss: n1 crashed; n5 crashed; 3 copies of entry 2 of term 2; n5 has entry 2 of term 3 => \`x=7\` is on a majority, and n1 is down. To finish (d), restart n5.
-# near-miss: n1 committed 2; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), n5 has to come back while n1 is down.
+# near-miss: n1 committed 2; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), crash n1 before it tells the followers, and restart n5.
 # near-miss: leader n1 in term 4; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => n1 could not win term 3, because n3 and n4 had voted for n5 in it. Now it leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.
 # near-miss: candidate n1; n1 in term 3; n5 has entry 2 of term 3; not n1 in term 4; n3 voted for n5; n4 voted for n5 => n1 restarted in term 2, so its first election is for term 3. It cannot win that term: n3 and n4 have already voted for n5 in it. Let time run, until n1 tries again in term 4.
 # near-miss: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5 and restart n1.
 # near-miss: leader n5 in term 3; n5 lacks entry 2 of term 2; n5 lacks entry 2 of term 3 => n5 leads term 3, but has nothing at index 2 yet. To finish (b), send a write to n5.
 # near-miss: n1 crashed; n5 crashed => Both n1 and n5 are down. For (c), restart n1.
-# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. Once released, its entry overwrites index 2. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
+# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. Its entry then overwrote the committed one. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
 # reference: Raft §5.4.2: a leader never commits entries from previous terms by counting replicas
 run until leader n5
 set y 5 via n5
@@ -124,7 +133,7 @@ set x 7 via n1
 run until 2 copies of entry 2 of term 2
 run 10ms
 heal
-hold append from n5
+hold append from n5 in term 3
 # solution
 crash n1
 run until leader n5
