@@ -68,12 +68,12 @@ export class SafetyChecker {
     return { property: 'Election Safety', servers: [id, firstLeader], entry: undefined, text };
   }
 
-  /** Returns the entries that this server is the first to commit. */
+  /** Returns the entries that this server is the first to commit, or that conflict with what was committed first. */
   #recordNewlyCommitted(server: ServerState, afterIndex: number): readonly ObservedEntry[] {
-    return listObservedEntries(server, afterIndex, server.commitIndex).filter(
-      (observedEntry) =>
-        setIfAbsent(this.#committedEntries, observedEntry.entry.index, observedEntry) === observedEntry,
-    );
+    return listObservedEntries(server, afterIndex, server.commitIndex).filter((observedEntry) => {
+      const first = setIfAbsent(this.#committedEntries, observedEntry.entry.index, observedEntry);
+      return first === observedEntry || !isSameEntry(first.entry, observedEntry.entry);
+    });
   }
 
   /** State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one there (§5.4.3). */
