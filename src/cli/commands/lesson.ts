@@ -83,7 +83,11 @@ async function runLevelCheck(level: Level, fragment: string, args: Args, context
   };
   const printFindings = async (cluster: InteractiveCluster): Promise<void> => {
     const executor = new Executor(cluster);
-    await print(checkLevel(level, executor)).finally(() => executor.close());
+    try {
+      await print(checkLevel(level, executor));
+    } finally {
+      await executor.close();
+    }
     // A level whose script fails would fail on the page for the same reasons.
     if (counts.failed === 0) await print(checkAsStudent(level, fragment, { onProgress }));
   };

@@ -29,7 +29,7 @@ export const DEAD_END_REASON = 'Nothing more happens by itself. Make a move, go 
 /** The reason for a pause after `RUN_MS_MAX`. It makes no claim about the future. */
 export const LONG_RUN_REASON = 'The goal has not been reached so far. Make a move, go back, or keep running.';
 /** This sentence follows the feedback on a wrong attempt. */
-const RETRY_HINT = 'Go back, or make another move.';
+export const RETRY_HINT = 'Go back, or make another move.';
 /** This sentence ends a text that would not say what to do next otherwise. */
 const CONTINUE_HINT = 'Keep running, or make a move.';
 

@@ -80,7 +80,8 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
   if (!messagesInFlight.every(isRoutine))
     return chosenSpeed * chooseFactor(messagesInFlight.filter((each) => !isRoutine(each)));
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
-  const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable(frame, recentFrames[i - 1]));
+  // A message counts when it arrives, so that retries across a cut link do not slow playback down.
+  const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable({ ...frame, sent: [] }, recentFrames[i - 1]));
   if (messagesInFlight.length > 0)
     return chosenSpeed * (isQuiet ? EMPTY_NETWORK_FACTOR : Math.max(1, chooseFactor(messagesInFlight)));
   return chosenSpeed * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);

@@ -12,7 +12,7 @@ import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel, runsOnAfterViolation } from '../lessons/level.ts';
 import { findMessageStop, type MessageStop } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
-import { getPauseText, watchForPause } from '../lessons/pauses.ts';
+import { getPauseText, RETRY_HINT, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
 import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
@@ -446,7 +446,11 @@ export class Player {
     const isPlaying = view.isPlaying && !shouldPause;
     if (!isPlaying) this.#findPauseReason = undefined;
     const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
-    const notice = shouldPause && changes.scene === undefined ? '' : view.notice;
+    const isOtherViolation = !isSolved && scene.kind === 'level';
+    const pauseNotice = isOtherViolation
+      ? `${violation?.property} is violated, but that is not the goal. ${RETRY_HINT}`
+      : '';
+    const notice = shouldPause && changes.scene === undefined ? pauseNotice : view.notice;
     this.#update({
       ...view,
       ...timeline,

@@ -102,8 +102,10 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
   let longestWaitMs = 0;
   const runUntil = async (isDone: () => boolean, expectation: string, pauseAtMs?: number): Promise<void> => {
     for (let waitMs = 0; !isDone();) {
-      if (player.view.isSolved || hasEnded(player))
+      if (player.view.isSolved || hasEnded(player)) {
+        await checkDeadEnd(player, level);
         throw new StudentProblem(`ends without ${expectation}: "${player.view.notice || 'Solved'}"`);
+      }
       waitMs += await pressRun(player, pauseAtMs);
       if (waitMs > WAIT_MS_MAX)
         throw new StudentProblem(`makes the student wait more than ${WAIT_MS_MAX / 1000} s for ${expectation}`);
