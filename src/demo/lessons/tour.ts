@@ -90,7 +90,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
     question: createQuestion(
       'When may n1 report success?',
-      'When it has its own copy',
+      'At once, with its own copy',
       'When it knows of three copies (right)',
       'When it knows of five copies',
     ),
