@@ -25,8 +25,8 @@ export interface ClassSummary {
   readonly votes: Record<string, Counts>;
   /** The lessons whose answers the teacher has not revealed yet. */
   readonly withheldLessons: readonly string[];
-  /** The URL that the server has printed for students, and whether it comes from `--name`. */
-  readonly address?: { readonly url: string; readonly isNamed: boolean };
+  /** The URL for students, and its QR code as an SVG path. The server draws the code, which keeps the page small. */
+  readonly join?: { readonly url: string; readonly qrCode: { readonly size: number; readonly path: string } };
 }
 
 /** This limit keeps the memory that a classroom uses within a few megabytes. */

@@ -1,6 +1,5 @@
 /** The browser's side of the classroom: a student's reports to the server, and the teacher's view for the projector. */
 import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
-import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
 import { type ClassSummary, type ProgressReport, encodeReport, isLoopbackUrl } from '../lessons/classroom.ts';
@@ -99,23 +98,18 @@ export function TeacherView(): ReactNode {
   const token = getOrSetStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
   // The token is removed from the address bar, where the class could read it on the projector.
   useEffect(() => history.replaceState(null, '', '#teacher'), []);
-  const url = [`class?token=${token}`, ...revealedLessons].join('&reveal=');
+  const viewUrl = encodeURIComponent(location.origin + location.pathname);
+  const url = [`class?token=${token}&view=${viewUrl}`, ...revealedLessons].join('&reveal=');
   const { body: summary = EMPTY_SUMMARY, failureCount, isDenied } = usePolling<ClassSummary>(url, () => true);
-  const joinUrl = chooseJoinUrl(summary);
   return (
     <div className="teacher">
       <section className="teacher-join" aria-label="Join the class">
         <h1>Join the class</h1>
-        <QrCode text={joinUrl} />
-        {/* Only at the address of this view does the server recognize the teacher's browser. */}
-        <a href={location.pathname} target="_blank" rel="noreferrer">
-          {joinUrl.replace(/^http:\/\/|\/$/g, '')}
-        </a>
+        {summary.join !== undefined && <JoinAddress {...summary.join} />}
         <p role="status">
           <b>{summary.studentCount} joined</b>, {summary.openCountByLesson[FREE_PLAY_NAME] ?? 0} in free play or on
           another page
         </p>
-        {isLoopbackUrl(joinUrl) && <p>Only this machine can open this address. For a class, add --host 0.0.0.0.</p>}
         {failureCount > 0 && <p role="alert">{isDenied ? ACCESS_DENIED_TEXT : CONNECTION_LOST_TEXT}</p>}
         {summary.withheldLessons.length > 0 && (
           <button onClick={() => setRevealedLessons(summary.withheldLessons)}>Stop withholding answers</button>
@@ -148,23 +142,18 @@ export function TeacherView(): ReactNode {
   );
 }
 
-/**
- * Prefers the address of this view, which includes the scheme, port and path of a proxy. The server's address is better if this
- * view was opened on loopback, or at another host than that of `--name`.
- */
-function chooseJoinUrl({ address }: ClassSummary): string {
-  const ownUrl = location.origin + location.pathname;
-  if (address === undefined || new URL(address.url).hostname === location.hostname) return ownUrl;
-  return address.isNamed || isLoopbackUrl(ownUrl) ? address.url : ownUrl;
-}
-
-function QrCode({ text }: { text: string }): ReactNode {
-  const { data, size } = encode(text, { border: 3 });
-  const modules = data.flatMap((row, y) => row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : '')));
+function JoinAddress({ url, qrCode: { size, path } }: NonNullable<ClassSummary['join']>): ReactNode {
   return (
-    <svg viewBox={`0 0 ${size} ${size}`} role="img" aria-label={`QR code of ${text}`}>
-      <path d={modules.join('')} shapeRendering="crispEdges" />
-    </svg>
+    <>
+      <svg viewBox={`0 0 ${size} ${size}`} role="img" aria-label={`QR code of ${url}`}>
+        <path d={path} shapeRendering="crispEdges" />
+      </svg>
+      {/* Only at the address of this view does the server recognize the teacher's browser. */}
+      <a href={location.pathname} target="_blank" rel="noreferrer">
+        {url.replace(/^http:\/\/|\/$/g, '')}
+      </a>
+      {isLoopbackUrl(url) && <p>Only this machine can open this address. For a class, add --host 0.0.0.0.</p>}
+    </>
   );
 }
 

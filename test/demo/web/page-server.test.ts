@@ -67,8 +67,17 @@ test('counts only the first answer of each student, and remembers the solved lev
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
     votes: { [TOUR_PAGE_NAME]: { [FIRST_CHOICE]: 2 } },
     withheldLessons: QUESTIONS.map(({ name }) => name),
-    address: { url: 'http://hub.school.example/', isNamed: true },
+    join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
   });
+});
+
+test.each([
+  ['https://hub.school.example/user/ann/', 'https://hub.school.example/user/ann/'],
+  ['http://127.0.0.1:9080/', 'http://hub.school.example/'],
+  ['no address', 'http://hub.school.example/'],
+  [`https://hub.school.example/${'a'.repeat(4000)}`, 'http://hub.school.example/'],
+])("chooses an address that students can reach for the teacher's view (%#)", async (viewUrl, url) => {
+  expect(await readSummary(`&view=${encodeURIComponent(viewUrl)}`)).toMatchObject({ join: { url } });
 });
 
 test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {

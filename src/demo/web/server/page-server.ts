@@ -3,7 +3,7 @@
  *
  *     GET /                                       the page
  *     PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns the withheld lessons
- *     PUT /class?token=TOKEN&student=ID&reveal=…  takes the lessons that the teacher reveals, returns a `ClassSummary`
+ *     PUT /class?token=TOKEN&view=URL&reveal=…    takes the lessons that the teacher reveals, returns a `ClassSummary`
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
  */
@@ -13,6 +13,7 @@ import { type IncomingMessage, type Server, type ServerResponse, createServer } 
 import { isIPv4, type Socket } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
+import { encode } from 'uqr';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
@@ -28,6 +29,8 @@ const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>
 };
 /** Node.js queues only 511 new connections by default, and the kernel drops those of students while a flood fills the queue. */
 const BACKLOG = 4096;
+/** A QR code holds less than 3,000 bytes. */
+const JOIN_URL_BYTES_MAX = 1000;
 
 /**
  * These headers are sent with every response, so that no other site can read or embed the page. The page's own content security
@@ -151,8 +154,20 @@ export class PageServer {
     if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
-    const address = { url: this.studentUrl, isNamed: this.#isNamed };
-    return sendJson(response, { ...this.#classroom.summarize(), address });
+    const url = this.#chooseJoinUrl(query.get('view') ?? '');
+    const { data, size } = encode(url, { border: 3 });
+    const path = data.flatMap((row, y) => row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : ''))).join('');
+    return sendJson(response, { ...this.#classroom.summarize(), join: { url, qrCode: { size, path } } });
+  }
+
+  /**
+   * Prefers the address of the teacher's view, which includes the scheme, port and path of a proxy. The server's address is better
+   * if that view was opened on loopback, or at another host than that of `--name`.
+   */
+  #chooseJoinUrl(viewUrl: string): string {
+    if (!URL.canParse(viewUrl) || Buffer.byteLength(viewUrl) > JOIN_URL_BYTES_MAX) return this.studentUrl;
+    if (new URL(viewUrl).hostname === new URL(this.studentUrl).hostname) return viewUrl;
+    return this.#isNamed || isLoopbackUrl(viewUrl) ? this.studentUrl : viewUrl;
   }
 }
 
