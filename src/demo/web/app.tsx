@@ -63,13 +63,9 @@ export function App({ player }: { readonly player: Player }): ReactNode {
       {diagram === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
+  const hiddenParts = listHiddenParts(scene).join(' ');
   return (
-    <div
-      className="app"
-      aria-busy={view.isBusy}
-      data-solved={view.isSolved}
-      data-hidden={listHiddenParts(scene).join(' ')}
-    >
+    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />

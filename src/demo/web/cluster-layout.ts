@@ -43,7 +43,7 @@ const ALTERNATIVE_OFFSETS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -2
 /** Places the servers clockwise, with the first one at the top. */
 export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const isCrowded = ids.length > 6;
-  const [width, rx, ry] = isPhone ? [390, 155, ids.length > 5 ? 120 : 88] : [480, 186, 196];
+  const [width, rx, ry] = isPhone ? [390, 155, isCrowded ? 160 : ids.length > 5 ? 120 : 88] : [480, 186, 196];
   const radius = isPhone ? 27 : isCrowded ? 31 : 35;
   const height = isPhone ? 2 * ry + ([3, 5].includes(ids.length) ? 110 : 130) : 540;
   // On a phone, a crowded ring leaves room for the client above it.

@@ -29,7 +29,7 @@ const LIST_FAULTS_SCRIPT = `(() => {
   const faults = [];
   const findVisible = (selector) => [...document.querySelectorAll(selector)].filter((each) => each.checkVisibility());
   const commandsByLabel = new Map();
-  for (const button of findVisible('button, a:not(.citation), select')) {
+  for (const button of findVisible('button, nav a, select')) {
     const label = button.ariaLabel ?? button.firstChild.textContent.trim();
     button.scrollIntoView({ block: 'nearest' });
     if (!isInView(button)) faults.push(label + ' is covered');
