@@ -14,8 +14,8 @@ export interface FigureStep {
   readonly letter: 'a' | 'b' | 'c' | 'd' | 'e';
   readonly caption: string;
   readonly servers: readonly ServerState[];
-  /** The ids of the servers on which this step has overwritten an entry, and the index of that entry. */
-  readonly overwritten?: { readonly serverIds: readonly number[]; readonly index: number };
+  /** The entries that have overwritten others in this step, by the id of their server. */
+  readonly overwritingEntries?: ReadonlyMap<number, readonly LogEntry[]>;
 }
 
 /** The servers in one frame of the trace, and a leader among them. */
@@ -49,17 +49,16 @@ export function listFigureSteps(trace: Trace): readonly FigureStep[] {
   if (c !== undefined) {
     const verdict = c.leader.commitIndex >= oldEntry.index ? 'and has **committed** it' : 'still uncommitted';
     steps.push(createStep('c', c, `has ${command} on ${countCopies(c, oldEntry)} servers, ${verdict}.`));
-    const formerHolders = trace.flatMap(({ servers }) => servers.filter((each) => hasEntry(each, oldEntry)));
-    const formerHolderIds = new Set(formerHolders.map(({ id }) => id));
-    const listOverwrittenIds = ({ servers }: Moment): readonly number[] =>
-      servers.filter((each) => formerHolderIds.has(each.id) && hasEntry(each, rivalEntry)).map(({ id }) => id);
-    const d = moments.findLast(
-      (moment) => hasEntry(moment.leader, rivalEntry) && listOverwrittenIds(moment).length > 0,
-    );
-    if (d !== undefined && d.leader.currentTerm > c.leader.currentTerm) {
-      const overwritten = { serverIds: listOverwrittenIds(d), index: oldEntry.index };
-      steps.push({ ...createStep('d', d, `**overwrites** ${command}.`), overwritten });
-    }
+  }
+  const d = moments.findLast(({ leader }) => leader.currentTerm > rivalEntry.term && hasEntry(leader, rivalEntry));
+  const overwrittenIds = trace
+    .flatMap(({ servers }) =>
+      servers.filter((each, i) => hasEntry(each, oldEntry) && hasEntry(d?.servers[i], rivalEntry)),
+    )
+    .map(({ id }) => id);
+  if (c !== undefined && d !== undefined && overwrittenIds.length > 0) {
+    const overwritingEntries = new Map(overwrittenIds.map((id) => [id, [rivalEntry]]));
+    steps.push({ ...createStep('d', d, `**overwrites** ${command}.`), overwritingEntries });
   }
   const e = replicatedMoments.findLast(isSafe);
   if (e !== undefined) steps.push(createStep('e', e, `secures ${command} with a newer entry.`));

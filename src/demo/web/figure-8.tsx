@@ -1,54 +1,31 @@
 /** The logs at each step of Figure 8, side by side as in the paper. */
 import type { ReactNode } from 'react';
 import type { FigureStep } from '../lessons/figure-8.ts';
-import { chooseBadge } from './cluster.tsx';
-import { Icon } from './glyphs.tsx';
-import { Cell } from './logs.tsx';
+import { Heading, Row } from './logs.tsx';
 import { formatText } from './prose.tsx';
 
-/** The figure shows the first three indexes, even if the student has written more entries. */
-const INDEXES = [1, 2, 3];
-
+/** Draws the steps. Like the figure, it shows at most three indexes, even if the student has written more entries. */
 export function FigureSteps({ steps }: { readonly steps: readonly FigureStep[] }): ReactNode {
-  const indexes = INDEXES.filter((index) =>
-    steps.some(({ servers }) => servers.some(({ log }) => log.length >= index)),
-  );
+  const columns = [1, 2, 3]
+    .filter((index) => steps.some(({ servers }) => servers.some(({ log }) => log.length >= index)))
+    .map((index) => ({ first: index, last: index, isCollapsed: false }));
+  const rowProps = { columns, leader: undefined, hasStateMachines: false, isSelected: false, removedEntries: [] };
   return (
     <section className="figure-steps" aria-label="The logs at each step of Figure 8">
-      {steps.map(({ letter, caption, servers, overwritten }) => (
+      {steps.map(({ letter, caption, servers, overwritingEntries }) => (
         <figure key={letter}>
           <figcaption>{formatText(`**(${letter})** ${caption}`)}</figcaption>
           <table className="logs rows-smallest">
-            <thead>
-              <tr>
-                {['index', ...indexes].map((label) => (
-                  <th key={label}>{label}</th>
-                ))}
-              </tr>
-            </thead>
+            <Heading {...rowProps} />
             <tbody>
-              {servers.map((server) => {
-                const badge = chooseBadge(server);
-                const overwrittenIndex = overwritten?.serverIds.includes(server.id) === true ? overwritten.index : 0;
-                return (
-                  <tr key={server.id} className={`is-${server.status}`}>
-                    <th scope="row">
-                      {`n${server.id}`}
-                      {badge !== undefined && <Icon name={badge} />}
-                    </th>
-                    {indexes.map((index) => (
-                      <td key={index} className={index === overwrittenIndex ? 'overwritten' : ''}>
-                        <Cell
-                          server={server}
-                          column={{ first: index, last: index, isCollapsed: false }}
-                          removedEntries={[]}
-                          incomingEntries={[]}
-                        />
-                      </td>
-                    ))}
-                  </tr>
-                );
-              })}
+              {servers.map((each) => (
+                <Row
+                  key={each.id}
+                  {...rowProps}
+                  server={each}
+                  incomingEntries={overwritingEntries?.get(each.id) ?? []}
+                />
+              ))}
             </tbody>
           </table>
         </figure>

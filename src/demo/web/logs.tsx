@@ -93,7 +93,7 @@ export function Logs(props: LogsProps): ReactNode {
   );
 }
 
-function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines'> & { onExpand: () => void }): ReactNode {
+export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines'> & { onExpand?: () => void }): ReactNode {
   const { columns, hasStateMachines, onExpand } = props;
   return (
     <thead>
@@ -128,14 +128,14 @@ interface RowProps {
   /** The leader whose nextIndex and matchIndex are shown. */
   readonly leader: ServerState | undefined;
   readonly removedEntries: readonly RemovedEntry[];
-  /** The entries of the selected message, if it is on its way to this server. */
+  /** The entries of the selected message, if it is on its way to this server. Their cells are outlined. */
   readonly incomingEntries: readonly LogEntry[];
   readonly hasStateMachines: boolean;
   readonly isSelected: boolean;
-  readonly onSelect: LogsProps['onSelect'];
+  readonly onSelect?: LogsProps['onSelect'];
 }
 
-function Row(props: RowProps): ReactNode {
+export function Row(props: RowProps): ReactNode {
   const { server, columns, leader, isSelected, onSelect } = props;
   const { id, status, commitIndex, snapshot, stateMachine } = server;
   const badge = chooseBadge(server);
@@ -149,7 +149,8 @@ function Row(props: RowProps): ReactNode {
         <button
           aria-pressed={isSelected}
           aria-label={`n${id}, ${describeRole(server)}, commitIndex ${status === 'crashed' ? 'lost' : commitIndex}`}
-          onClick={() => onSelect({ kind: 'server', id })}
+          disabled={onSelect === undefined}
+          onClick={() => onSelect?.({ kind: 'server', id })}
         >
           {`n${id}`}
           {badge !== undefined && <Icon name={badge} />}
@@ -183,10 +184,7 @@ function Row(props: RowProps): ReactNode {
   );
 }
 
-type CellProps = Pick<RowProps, 'server' | 'removedEntries' | 'incomingEntries'> & { readonly column: Column };
-
-/** Draws what a server has at the index of a column. It must be inside a table of the class `logs`. */
-export function Cell({ server, column, removedEntries, incomingEntries }: CellProps): ReactNode {
+function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { column: Column }): ReactNode {
   const index = column.first;
   const entry = findEntry(server, index);
   if (column.isCollapsed) return entry && <div className="folded">⋯</div>;

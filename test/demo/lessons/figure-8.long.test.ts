@@ -79,7 +79,7 @@ test('the steps show the logs of the run, up to the overwrite', async () => {
     '(c) 12 12 12 1 13: In term 4, n1 has `x=7` on 3 servers, and has **committed** it.',
     '(d) 12 13 13 1 13: In term 5, n5 **overwrites** `x=7`.',
   ]);
-  expect(listFigureSteps(executor.time.trace())[3]?.overwritten).toEqual({ serverIds: [2, 3], index: 2 });
+  expect([...(listFigureSteps(executor.time.trace())[3]?.overwritingEntries?.keys() ?? [])]).toEqual([2, 3]);
 });
 
 test('a write in term 4 leads to step (e) instead of (d)', async () => {
