@@ -68,7 +68,7 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
     const candidates = findDeadEnd(level, executor, lastChange.atMs)?.map((id) => `n${id}`);
     if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
     if (candidates.length === 0) return DEAD_END_REASON;
-    return `${candidates.join(' and ')} cannot get votes from a majority. ${DEAD_END_REASON}`;
+    return `${candidates.join(' and ')} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
   };
 }
 
