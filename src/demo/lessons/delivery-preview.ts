@@ -5,6 +5,7 @@ import { RULES, type Rules } from '../../raft/rules.ts';
 import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
+import { findLogEnd } from './run-history.ts';
 
 /** Ends the text of a check whose result the receiver disregards, because the level has switched that rule off. */
 export const RULE_OFF_SUFFIX = ', but this rule is off';
@@ -142,8 +143,7 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
     !check(RULES.canGrantVote(votedFor, from), canVoteText, alreadyVotedText, rules.canGrantVote(votedFor, from))
   )
     return prefix + rejectionText;
-  const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
-  const ownLastEntry = { index, term: findTerm(server, index) ?? 0 };
+  const ownLastEntry = findLogEnd(server);
   const comparisonText =
     candidateLastEntry.term === ownLastEntry.term
       ? `the last terms are equal, and its last index is ${candidateLastEntry.index} versus ${ownLastEntry.index}`

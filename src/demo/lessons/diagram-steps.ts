@@ -14,6 +14,7 @@ import {
   pairWithRequest,
   findElection,
   findEntry,
+  findLogEnd,
   findServer,
   hasEntry,
   isLeading,
@@ -109,22 +110,16 @@ function listVotes(history: History, election: ServerAtFrame): readonly Delivery
   return listReplies(history, 'RequestVote', election).flatMap((reply) => pairWithRequest(history, reply));
 }
 
-/** Returns the index and term of the last entry, which may be in the snapshot. */
-function findLastIndexAndTerm(server: ServerState | undefined): Omit<LogEntry, 'command'> {
-  const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
-  return server?.log.at(-1) ?? { index, term };
-}
-
 /** Describes how a leader was elected in its current term, and whether its votes broke a rule of Raft. */
 export function describeElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
   const winText = `wins term ${leader.currentTerm}`;
   const step = { ...election, label: `n${leader.id} ${winText}`, deliveries: listVotes(history, election) };
-  const leaderLastEntry = findLastIndexAndTerm(findServer(history.trace, election.frameIndex - 1, leader.id));
+  const leaderLastEntry = findLogEnd(findServer(history.trace, election.frameIndex - 1, leader.id));
   const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentFrame }) => ({
     id: from,
-    ...findLastIndexAndTerm(findServer(history.trace, sentFrame, from)),
+    ...findLogEnd(findServer(history.trace, sentFrame, from)),
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];

@@ -11,6 +11,7 @@ import { findEntry, findTerm } from '../../sim/time-travel/safety.ts';
 import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { parseAction, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
+import { findLeader } from './run-history.ts';
 
 /** Describes the first step that the rule prevented, and when that happened. */
 export interface RuleEffect {
@@ -204,10 +205,8 @@ function explainKeptEntry(server: ServerState, entry: LogEntry, serverWithoutEnt
 }
 
 /** @param previousEntry the entry after which the follower appended new entries in the run with the rule off */
-function explainRejection(id: number, previousEntry: LogEntry, { servers }: Frame): string | undefined {
-  const leader = servers
-    .filter(({ role, status }) => role === 'leader' && status !== 'crashed')
-    .toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
+function explainRejection(id: number, previousEntry: LogEntry, frame: Frame): string | undefined {
+  const leader = findLeader(frame);
   const term = leader && findTerm(leader, previousEntry.index);
   if (term === undefined || term === previousEntry.term) return undefined;
   return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previousEntry.index} is of term ${previousEntry.term}. The leader will lower nextIndex, and overwrite that entry.`;

@@ -1,7 +1,7 @@
 /**
  * Extracts the events and message deliveries from a trace. Times are frame indexes, because a trace need not have a real clock.
  */
-import type { LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import type { Frame, LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
 /** A message that arrived, with the indexes of the frames in which it was sent and received. */
 export interface Delivery {
@@ -108,6 +108,17 @@ export function hasEntry(server: ServerState | undefined, entry: LogEntry): bool
 /** Whether the server believes that it is the leader. */
 export function isLeading(server: ServerState): boolean {
   return server.role === 'leader' && server.status !== 'crashed';
+}
+
+/** Returns the leader of the highest term. A leader of an earlier term may not know yet that it was replaced. */
+export function findLeader({ servers }: Frame): ServerState | undefined {
+  return servers.filter(isLeading).toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
+}
+
+/** Returns the index and term at which the log ends, which may be the end of the snapshot. */
+export function findLogEnd(server: ServerState | undefined): Pick<LogEntry, 'index' | 'term'> {
+  const { lastIncludedIndex: index = 0, lastIncludedTerm: term = 0 } = server?.snapshot ?? {};
+  return server?.log.at(-1) ?? { index, term };
 }
 
 /** Returns the events of one kind that concern an entry. */

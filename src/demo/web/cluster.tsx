@@ -149,12 +149,6 @@ export function describeRole({ status, role, membership }: ServerState): string 
   return role === 'preCandidate' ? 'pre-candidate' : role;
 }
 
-/** Returns the leader of the highest term. A leader of an earlier term may not know yet that it was replaced. */
-export function findLeader({ servers }: Frame): ServerState | undefined {
-  const leaders = servers.filter((each) => describeRole(each) === 'leader');
-  return leaders.toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
-}
-
 /** Returns the icon to show beside the name of a server, if there is one. */
 export function chooseBadge({ status, role }: ServerState): IconName | undefined {
   if (status !== 'running') return status === 'crashed' ? 'cross' : 'pause';

@@ -1,9 +1,9 @@
 /** The selected server or message, with its fields as Figure 2 of the paper names them. */
 import type { ReactNode } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
+import { findLogEnd } from '../lessons/run-history.ts';
 import { describeRole } from './cluster.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
-import { findLogEnd } from './log-columns.ts';
 import { Prose } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
 import { listVoterGroups } from './votes.tsx';

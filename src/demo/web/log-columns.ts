@@ -1,6 +1,6 @@
 /** Decides what the table of logs shows: the indexes that get a column, and the entries that were just overwritten. */
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { findEntry, hasEntry, isSameEntry } from '../lessons/run-history.ts';
+import { findEntry, findLogEnd, hasEntry, isSameEntry } from '../lessons/run-history.ts';
 
 /** A column of the table. It shows one index, or a range of indexes that is collapsed into a `⋯`. */
 export interface Column {
@@ -18,11 +18,6 @@ export interface RemovedEntry extends LogEntry {
 
 /** How long a removed entry stays in view, in virtual time. */
 const REMOVED_ENTRY_VISIBLE_MS = 2000;
-
-/** Returns the index and term at which the log ends, which may be the end of the snapshot. */
-export function findLogEnd({ log, snapshot }: ServerState): Pick<LogEntry, 'index' | 'term'> {
-  return log.at(-1) ?? { index: snapshot?.lastIncludedIndex ?? 0, term: snapshot?.lastIncludedTerm ?? 0 };
-}
 
 /** Returns the highest index that the server has compacted out of its log, or 0 if it has compacted nothing. */
 export function findCompactedIndex({ log, snapshot }: ServerState): number {

@@ -1,8 +1,8 @@
 /** The logs of all servers, aligned by index as in Figures 6 to 8 of the paper. */
 import { type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { findEntry } from '../lessons/run-history.ts';
-import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
+import { findEntry, findLeader } from '../lessons/run-history.ts';
+import { chooseBadge, describeRole } from './cluster.tsx';
 import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
 import {
   chooseColumns,

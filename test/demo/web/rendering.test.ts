@@ -4,7 +4,7 @@ import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
 import { Client } from '../../../src/demo/web/client.tsx';
 import { layOutRing, MESSAGE_SPACING, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
-import { findLeader } from '../../../src/demo/web/cluster.tsx';
+import { findLeader } from '../../../src/demo/lessons/run-history.ts';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
