@@ -12,7 +12,7 @@ export interface Rule {
 }
 
 /** The five properties as Figure 3 states them, and linearizability as §8 does. */
-const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: string, text: string]>> = {
+export const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: string, text: string]>> = {
   'Election Safety': ['§5.2', 'At most one leader can be elected in a given term.'],
   'Leader Append-Only': [
     '§5.3',

@@ -4,7 +4,7 @@
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
 /** The fields of a page that has no goals, and only shows a state. */
-const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
+export const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
 /** The cluster that all pages use. n1 has the shortest election timeout, and n2 the second shortest. */
 const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [] } as const;
 const N1_LEADS = ['run until leader n1', 'run until equal'];

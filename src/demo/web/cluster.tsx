@@ -226,7 +226,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
         </g>
         {entryOffsets.map((offset, i) => (
           <PositionedGroup key={i} point={offset} term={entries[i]?.term ?? 0}>
-            <Box width={18} height={18} rx={5} className="message-entry" />
+            <Box width={18} height={18} rx={5} className="uncommitted" />
             <text className="in-color">
               {i === entryOffsets.length - 1 && entries.length > entryOffsets.length ? '⋯' : entries[i]?.term}
             </text>

@@ -3,7 +3,7 @@ import { type ReactNode, useEffect, useState } from 'react';
 import type { Frame } from '../../sim/time-travel/trace.ts';
 import { GLOSSARY } from '../lessons/glossary.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import { describeProperty, describeRule } from '../lessons/rules.ts';
+import { describeRule, PROPERTIES } from '../lessons/rules.ts';
 import { Icon } from './glyphs.tsx';
 import type { Player, PlayerView } from './player.ts';
 import { PaperReference, Paragraphs } from './prose.tsx';
@@ -29,14 +29,6 @@ export const CHAPTERS = [...new Set(LEVELS.map(({ chapter }) => chapter))].map((
   levels: LEVELS.filter(({ chapter }) => chapter === title),
 }));
 
-const PROPERTIES = [
-  'Election Safety',
-  'Leader Append-Only',
-  'Log Matching',
-  'Leader Completeness',
-  'State Machine Safety',
-  'Linearizability',
-] as const;
 const KEYBOARD_SHORTCUTS = {
   Space: 'Play or pause.',
   '← →': 'Step back or forward.',
@@ -113,7 +105,7 @@ function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNo
     'The servers run the same code as a real Oxide-KV cluster. Their clocks, disks and network are simulated in your browser. After every step, the page checks the five properties of Figure 3 of the Raft paper, and the responses to clients.',
     rule && `**Rule off: ${rule.name}** (${rule.section}). ${rule.text}`,
     lesson.extensions?.length === 0 ? '' : 'Extensions of Raft are on. The glossary explains them.',
-    ...PROPERTIES.map(describeProperty).map(({ name, section, text }) => `**${name}** (${section}). ${text}`),
+    ...Object.entries(PROPERTIES).map(([name, [section, text]]) => `**${name}** (${section}). ${text}`),
   ];
   return <Paragraphs texts={texts} />;
 }

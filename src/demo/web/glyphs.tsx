@@ -94,9 +94,7 @@ export function EntryBox(props: {
   height: number;
 }): ReactNode {
   const { point, term, command, isCommitted, width, height } = props;
-  const colorProps = isCommitted
-    ? { fill: 'var(--c)' }
-    : { fill: 'var(--tint)', stroke: 'var(--c)', strokeWidth: 1.2, strokeDasharray: '3.5 2.5' };
+  const colorProps = isCommitted ? { fill: 'var(--c)' } : { className: 'uncommitted', strokeWidth: 1.2 };
   return (
     <PositionedGroup point={point} term={term}>
       <Box width={width} height={height} rx={5} {...colorProps} />

@@ -35,7 +35,7 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
         {disabledRule !== undefined && (
           <button className="verdict off" onClick={showSafety}>
             Rule off: {disabledRule.name}
-            {disabledRule.section !== '' && violation === undefined && ` (${disabledRule.section})`}
+            {violation === undefined && ` (${disabledRule.section})`}
           </button>
         )}
         {extensions.length > 0 && (
@@ -75,9 +75,7 @@ export function Brand({ caption }: { readonly caption: string }): ReactNode {
 export function ThemeButton(): ReactNode {
   return (
     <button className="quiet" aria-label="Switch theme" title="Switch theme" onClick={toggleTheme}>
-      <svg className="icon" viewBox="0 0 16 16" aria-hidden="true">
-        <path d="M8 2a6 6 0 100 12A6 6 0 008 2v12M9.5 3v10M11 3.5v9M12.5 5v6" />
-      </svg>
+      <Icon name="theme" />
     </button>
   );
 }

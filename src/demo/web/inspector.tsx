@@ -4,7 +4,7 @@ import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../
 import { findLogEnd } from '../lessons/run-history.ts';
 import { describeRole } from './cluster.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
-import { Prose } from './prose.tsx';
+import { formatText } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
 import { listVoterGroups } from './votes.tsx';
 
@@ -85,11 +85,7 @@ function ServerDetails(props: { server: ServerState; frame: Frame; isStudentCode
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      {!isStudentCode && (
-        <p>
-          <Prose text={describeSituation(server, frame)} />
-        </p>
-      )}
+      {!isStudentCode && <p>{formatText(describeSituation(server, frame))}</p>}
     </>
   );
 }
@@ -131,7 +127,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
   const fields = message.fields.map(({ name, value }): [string, ReactNode] => [name, value]);
   if (firstEntry !== undefined) {
     const range = `index ${firstEntry.index} to ${entries.at(-1)?.index}`;
-    const text = entries.length > 1 ? range : <Prose text={`${firstEntry.command}, term ${firstEntry.term}`} />;
+    const text = entries.length > 1 ? range : formatText(`${firstEntry.command}, term ${firstEntry.term}`);
     // Figure 2 lists the entries before leaderCommit, which is the last argument.
     fields.splice(-1, 0, ['entries', text]);
   }
@@ -146,26 +142,18 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
       <Fields fields={fields} />
       {status !== 'lost' && props.deliveryPreview !== undefined && (
         <div className="checks">
-          <small>
-            <Prose text={props.deliveryPreview.summary} />
-          </small>
+          <small>{formatText(props.deliveryPreview.summary)}</small>
           {props.deliveryPreview.checks.map(({ isMet, text }) => (
             <p key={text} className={isMet ? undefined : 'no'}>
               <span role="img" aria-label={isMet ? 'Yes:' : 'No:'}>
                 <Icon name={isMet ? 'check' : 'cross'} />
               </span>
-              <span>
-                <Prose text={text} />
-              </span>
+              <span>{formatText(text)}</span>
             </p>
           ))}
         </div>
       )}
-      {note !== undefined && (
-        <small>
-          <Prose text={note} />
-        </small>
-      )}
+      {note !== undefined && <small>{formatText(note)}</small>}
     </>
   );
 }

@@ -7,7 +7,7 @@ import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import { LANDING_PAGE, TOUR } from '../lessons/tour.ts';
+import { LANDING_PAGE, NO_TASK, TOUR } from '../lessons/tour.ts';
 
 /** What the page shows: the start page (`opening`), a page of the tour, a level, or free play (`free`), which has no goals. */
 export interface Scene {
@@ -37,6 +37,7 @@ export const RUN_MS_MAX = 900_000;
 export const RUN_SEPARATOR = '&';
 
 const FREE_PLAY: LessonSetup = {
+  ...NO_TASK,
   name: FREE_PLAY_NAME,
   title: 'Free play',
   nodes: 5,
@@ -46,10 +47,6 @@ const FREE_PLAY: LessonSetup = {
   prelude: ['run until leader', 'run 20ms'],
   isRunning: true,
   text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
-  goals: [],
-  hints: [],
-  explanation: '',
-  solution: [],
 };
 
 /**

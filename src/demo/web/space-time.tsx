@@ -2,7 +2,7 @@
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type DiagramContent } from '../lessons/diagram-content.ts';
 import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from './glyphs.tsx';
-import { Prose } from './prose.tsx';
+import { formatText } from './prose.tsx';
 import { layOutDiagram, measureCommand } from './space-time-layout.ts';
 import { Arrows, Callouts, type DiagramGeometry, FinalLogs, Lane, SmallGlyph } from './space-time-parts.tsx';
 
@@ -123,9 +123,7 @@ export function DiagramSteps({ content }: { readonly content: DiagramContent }):
       {content.steps.map(({ text }, i) => (
         <li key={i}>
           <i>{STEP_LETTERS[i]}</i>
-          <div>
-            <Prose text={text} />
-          </div>
+          <div>{formatText(text)}</div>
         </li>
       ))}
     </ol>
@@ -146,14 +144,14 @@ export function ViolationSummary({
         <small>
           The property ({violatedProperty.name === 'Linearizability' ? violatedProperty.section : 'Figure 3'})
         </small>
-        <Prose text={`**${violatedProperty.name}.** ${violatedProperty.text}`} />
+        {formatText(`**${violatedProperty.name}.** ${violatedProperty.text}`)}
       </p>
       {disabledRule !== undefined && (
         <p>
           <small>
             The cause{letter === undefined ? '' : `, at (${letter})`}: this rule is off ({disabledRule.section})
           </small>
-          <Prose text={disabledRule.text} />
+          {formatText(disabledRule.text)}
         </p>
       )}
     </div>
