@@ -10,6 +10,7 @@ import type { ServerState } from '../../sim/time-travel/trace.ts';
 import { findDeadEnd, summarizeProgress } from './dead-end.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { actsOnCluster, type Feedback, type Level } from './level.ts';
+import { isLeading } from './run-history.ts';
 
 /** The commands that the student has executed, oldest first. */
 type StudentCommands = readonly TimedCommand[];
@@ -45,7 +46,7 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
   const startMs = executor.clock.nowMs();
   const startLeaderTerms = new Set(
     getServers()
-      .filter(isLeader)
+      .filter(isLeading)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
   const startFeedback = findFeedback(level, executor, commands);
@@ -54,7 +55,9 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
   let lastChange = { state: '', atMs: startMs };
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
-    const newLeader = servers.find((each) => isLeader(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`));
+    const newLeader = servers.find(
+      (each) => isLeading(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
+    );
     const electionText = newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
     if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
       return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
@@ -86,10 +89,6 @@ export function getPauseText(level: Level, executor: Executor, commands: Student
       ? `${feedback.text} ${RETRY_HINT}`
       : feedback.text;
   return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
-}
-
-function isLeader({ role, status }: ServerState): boolean {
-  return role === 'leader' && status !== 'crashed';
 }
 
 /** Returns the first feedback whose conditions all hold now: that of the attempt that the student has made, or else a near miss. */
