@@ -36,12 +36,13 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   );
 }
 
-/** Says how the servers differ from the paper if a follower has turned to the leader since the latest request up to `frame`. */
+/** Says how the servers differ from the paper if a follower in `frame` has turned to the leader since the latest request. */
 export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
   const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
   const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));
   const [message] = frames.slice(requestIndex).flatMap(({ sent }) => sent.filter(isSentForClient));
-  return message && `n${message.from} got a request as a follower. ${message.note}`;
+  const sender = frame.servers.find(({ id }) => id === message?.from);
+  return sender?.role === 'follower' ? `n${sender.id} got a request as a follower. ${message?.note}` : undefined;
 }
 
 function shorten(text: string): string {

@@ -95,6 +95,15 @@ test.each(['set x 1', 'get x'])(
   },
 );
 
+test('the note on redirection is gone once that follower leads', async () => {
+  const player = await openPlayer('a-command-applied-twice');
+  for (const command of ['crash n1', 'del x via n2']) await player.runCommand(command);
+  const findNote = (): string | undefined => findForwardingNote(player.view.trace, getFrame(player));
+  await playUntil(player, () => findNote() !== undefined);
+  await playUntil(player, () => getServer(player, 2).role === 'leader');
+  expect(findNote()).toBeUndefined();
+});
+
 test('replicas and votes are counted separately in both configurations of joint consensus', async () => {
   const frame = getFrame(await openPlayer('joint-consensus'));
   const describeFirstServer = (changes: Partial<ServerState>): string => {
