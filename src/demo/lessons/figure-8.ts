@@ -14,7 +14,7 @@ export interface FigureStep {
   readonly letter: 'a' | 'b' | 'c' | 'd' | 'e';
   readonly caption: string;
   readonly servers: readonly ServerState[];
-  /** The entries that have overwritten others in this step, by the id of their server. */
+  /** The entries that have overwritten those of the previous step, by the id of their server. */
   readonly overwritingEntries?: ReadonlyMap<number, readonly LogEntry[]>;
 }
 
@@ -51,13 +51,9 @@ export function listFigureSteps(trace: Trace): readonly FigureStep[] {
     steps.push(createStep('c', c, `has ${command} on ${countCopies(c, oldEntry)} servers, ${verdict}.`));
   }
   const d = moments.findLast(({ leader }) => leader.currentTerm > rivalEntry.term && hasEntry(leader, rivalEntry));
-  const overwrittenIds = trace
-    .flatMap(({ servers }) =>
-      servers.filter((each, i) => hasEntry(each, oldEntry) && hasEntry(d?.servers[i], rivalEntry)),
-    )
-    .map(({ id }) => id);
-  if (c !== undefined && d !== undefined && overwrittenIds.length > 0) {
-    const overwritingEntries = new Map(overwrittenIds.map((id) => [id, [rivalEntry]]));
+  const overwritten = c?.servers.filter((each, i) => hasEntry(each, oldEntry) && hasEntry(d?.servers[i], rivalEntry));
+  if (d !== undefined && overwritten !== undefined && overwritten.length > 0) {
+    const overwritingEntries = new Map(overwritten.map(({ id }) => [id, [rivalEntry]]));
     steps.push({ ...createStep('d', d, `**overwrites** ${command}.`), overwritingEntries });
   }
   const e = replicatedMoments.findLast(isSafe);

@@ -82,6 +82,13 @@ test('the steps show the logs of the run, up to the overwrite', async () => {
   expect([...(listFigureSteps(executor.time.trace())[3]?.overwritingEntries?.keys() ?? [])]).toEqual([2, 3]);
 });
 
+test('step (d) marks only the entries that step (c) shows', async () => {
+  await playLevel(LEVEL, LEVEL.solution, executor);
+  const [c, d] = listFigureSteps(executor.time.trace()).slice(2);
+  const holders = c?.servers.filter(({ id, log }) => id !== 1 && log[1]?.term === 2).map(({ id }) => id);
+  expect([...(d?.overwritingEntries?.keys() ?? [])]).toEqual(holders);
+});
+
 test('a write in term 4 leads to step (e) instead of (d)', async () => {
   await playLevel(LEVEL, `${STEP_B}; ${STEP_C}; set z 1 via n1; run 50ms`.split('; '), executor);
   expect(describeSteps().slice(3)).toEqual(['(e) 124 124 124 124 13: In term 4, n1 secures `x=7` with a newer entry.']);

@@ -114,10 +114,10 @@ ${['n2', 'n3', 'n4'].map(describeInformedFollower).join('\n')}
 # near-miss: n1 committed 2; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), crash n1 before it tells the followers, and restart n5.
 # near-miss: leader n1 in term 4; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => n1 could not win term 3, because n3 and n4 had voted for n5 in it. Now it leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.
 # near-miss: candidate n1; n1 in term 3; n5 has entry 2 of term 3; not n1 in term 4; n3 voted for n5; n4 voted for n5 => n1 restarted in term 2, so its first election is for term 3. It cannot win that term: n3 and n4 have already voted for n5 in it. Let time run, until n1 tries again in term 4.
-# near-miss: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5 and restart n1.
+# near-miss: leader n5 in term 3; n5 has entry 2 of term 3 => That is (b): n5 has a different entry at index 2. For (c), crash n5, and restart n1 if it is down.
 # near-miss: leader n5 in term 3; n5 lacks entry 2 of term 2; n5 lacks entry 2 of term 3 => n5 leads term 3, but has nothing at index 2 yet. To finish (b), send a write to n5.
 # near-miss: n1 crashed; n5 crashed => Both n1 and n5 are down. For (c), restart n1.
-# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. Its entry then overwrote the committed one. Had n1 first replicated an entry of term 4 on a majority, as in (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
+# why: \`x=7\` was on a majority, yet n5 could win: its last term, 3, is later than 2. Its entry then overwrote the committed one. Had n1 first replicated an entry of term 4 on a majority, as in the paper’s (e), n5 could not have won. So a leader counts replicas only for entries of its own term.
 # reference: Raft §5.4.2: a leader never commits entries from previous terms by counting replicas
 run until leader n5
 set y 5 via n5
