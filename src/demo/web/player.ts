@@ -180,7 +180,8 @@ export class Player {
       this.#update({ lastOutcome: '' });
       await this.#perform(run, action);
       const notice = isPlaying ? '' : await this.#advanceToEffect(run, scene, action);
-      this.#showLatestState(run, { isPlaying, notice });
+      // The student may have pressed Run while the move was being simulated.
+      this.#showLatestState(run, isPlaying || this.view.isPlaying ? { isPlaying: true, notice: '' } : { notice });
     });
   }
 

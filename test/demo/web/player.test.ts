@@ -29,6 +29,27 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
   });
 
+  test('plays if Run is pressed while a move is still being simulated', async () => {
+    const player = await openPlayer('installsnapshot');
+    const unsubscribe = player.subscribe(() => {
+      if (player.view.lastOutcome === '') return;
+      unsubscribe();
+      player.setPlaying(true);
+    });
+    await player.runCommand('snapshot n1');
+    expect(player.view).toMatchObject({ isPlaying: true, moveCount: 1 });
+  });
+
+  test.each([
+    ['a-disruptive-server', [], 'raised its term'],
+    ['the-no-op-entry', ['set x 2 via n1'], 'n2 does not know'],
+  ])('says what has happened at the good moment to act in %s', LONG, async (name, commands, text) => {
+    const player = await openPlayer(name);
+    for (const command of commands) await player.runCommand(command);
+    await playUntilPaused(player);
+    expect(player.view.notice).toMatch(new RegExp(`${text}.*good moment`));
+  });
+
   test('accepts no prediction once it is solved', LONG, async () => {
     const { name, question } = at(
       LEVELS.filter((level) => level.question !== undefined),

@@ -89,6 +89,7 @@ run 3s`,
 # hint: Set x to 2, and crash n1 when the response arrives. Once n2 leads, get x.
 # try: set x 2 via n1; run 300ms; crash n1; run until leader n2; get x via n2 => leader n2; x = 2 on n2 => n1 had time to send its commitIndex, so n2 had applied \`x=2\`.
 # near-miss: n2 committed 3; n2 applied 3 => n2 knows that index 3 is committed, and has applied it. Go back, and crash n1 before its next heartbeat.
+# near-miss: leader n1 in term 1; n1 committed 3; ok; not n2 committed 3 => n1 has committed your write, but n2 does not know that yet. Keep n1 from telling it.
 # near-miss: leader n2; n2 has entry 3 of term 1; not n2 committed 3 => n2 leads and has your write, but its commitIndex is still below it. Read x now.
 # why: \`x=2\` was in n2’s log, but beyond its commitIndex, so its state machine still had \`x=1\`. Committing the no-op of its own term would have committed all earlier entries with it.
 # reference: Raft §8: each leader commits a blank no-op entry at the start of its term
