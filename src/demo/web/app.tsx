@@ -127,15 +127,16 @@ export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNo
   );
 }
 
-/** The space-time diagram. In Figure 8, the logs at each step stand above it, and replace the final logs at its end. */
+/** The space-time diagram. In Figure 8, the logs at each step and the cause stand above it, and it has no final logs. */
 function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: ReactNode }): ReactNode {
   const isFigure8 = props.scene.name === FIGURE_8_NAME;
   return (
     <main className="stage wide">
       {isFigure8 && <FigureSteps steps={listFigureSteps(props.view.trace)} />}
+      {isFigure8 && <ViolationSummary content={props.diagram} />}
       {props.viewToggle}
       <SpaceTimeDiagram content={props.diagram} hasFinalLogs={!isFigure8} />
-      <ViolationSummary content={props.diagram} />
+      {!isFigure8 && <ViolationSummary content={props.diagram} />}
     </main>
   );
 }
@@ -161,7 +162,10 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     setSelection(newSelection);
   };
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
-  const messages = frame.pending.map(({ message }) => message);
+  // The key `m` selects held messages first, because they wait for the student.
+  const messages = frame.pending
+    .toSorted((a, b) => Number(b.status === 'held') - Number(a.status === 'held'))
+    .map(({ message }) => message);
   const message = messages.find(({ id }) => selection?.kind === 'message' && id === selection.id);
   const actions: readonly ToolAction[] = [
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),

@@ -56,9 +56,9 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
             <Paragraphs texts={text.split('\n\n')} />
           </div>
         )}
-        {isDiagramShown && <DiagramSteps content={diagram} />}
         {!isDiagramShown && isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
+        {isDiagramShown && <DiagramSteps content={diagram} />}
         <div className="feedback" role="status" ref={feedbackRef}>
           {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, outcome, forwardingNote]} />}
         </div>

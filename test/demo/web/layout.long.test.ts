@@ -105,6 +105,25 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     await page.locator('.checks').waitFor();
   });
 
+  test('the key m selects the held message that a hint speaks of', async () => {
+    await openScene({ name: 'a-vote-counted-twice', title: 'A vote counted twice' });
+    await page.keyboard.press('m');
+    await page.locator('.checks').waitFor();
+    expect(await page.getByRole('region', { name: 'Selection' }).innerText()).toContain('n2 → n3');
+  });
+
+  test('a win of Figure 8 shows its steps, its cause and the verdict on the prediction without scrolling', async () => {
+    await page.setViewportSize(LAPTOP);
+    await openScene({ name: 'figure-8', title: 'Figure 8' });
+    await page.locator('.prediction button').first().click();
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').dispatchEvent('click');
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    for (const part of ['.figure-steps', '.evidence', '.prediction'])
+      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
+  });
+
   test('a win by a violation begins with Solved and the explanation', async () => {
     const level = defined(
       LEVELS.find(({ mutantName }) => mutantName !== undefined),
