@@ -50,7 +50,7 @@ run until write committed`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # stop: rejected AppendEntries, rejection reply
 # tools: timeout, heal
-# text: The log of the isolated n1 conflicts with the others from index 3. Each AppendEntries names the entry just before the new ones, by \`prevLogIndex\` and \`prevLogTerm\`. A follower without that entry rejects the request. For each follower, the leader keeps \`nextIndex\`, the next entry to send, and \`matchIndex\`, the last one known to match. Make n1 reject a request, and then get its log repaired.
+# text: The isolated n1 has conflicting entries from index 3. A follower rejects AppendEntries unless it has \`prevLogTerm\` at \`prevLogIndex\`. For each follower, the leader keeps \`nextIndex\`, the next entry to send, and \`matchIndex\`, the last one known to match. Make n1 reject a request, and then get its log repaired.
 # goal: n1 rejected AppendEntries
 # goal: equal
 # hint: On n2, the nextIndex for n1 is 3. So n2 will send prevLogIndex 2, and n1 has that entry.
