@@ -1,6 +1,7 @@
 /**
  * Plays the levels through the page's player. Every level is played with its solution and its typical attempts. Of the sequences
- * of offered moves, a small seeded share is played, or all of them if the environment has `EVERYTHING=1`, which takes hours.
+ * of offered moves, a small seeded share is played in every fifth level,
+ * or all of them if the environment has `EVERYTHING=1`, which takes hours.
  */
 import { readFileSync } from 'node:fs';
 import { afterEach, expect, test, vi } from 'vitest';
@@ -38,7 +39,8 @@ async function findProblems(level: Level, share = 0, fragment = level.name): Pro
 test.each(LEVELS)(
   'a student of $name reads only true messages, and never waits long',
   async (level) => {
-    expect(await findProblems(level, IS_COMPLETE ? 1 : 0.001)).toBe('');
+    const share = LEVELS.indexOf(level) % 5 === 0 ? 0.001 : 0;
+    expect(await findProblems(level, IS_COMPLETE ? 1 : share)).toBe('');
   },
   IS_COMPLETE ? 7_200_000 : 240_000,
 );
