@@ -99,7 +99,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   if (role === 'preCandidate')
     return 'Before it increments its term, it asks the others whether it could win an election.';
   if (role === 'candidate')
-    return `It has the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority. So far it has ${describeAgreement(frame, id, votes)}.`;
+    return `It has counted the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority. So far it has ${describeAgreement(frame, id, votes)}.`;
   if (role === 'follower') {
     if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
     if (membership === 'none') return 'It is not in the configuration of the cluster.';

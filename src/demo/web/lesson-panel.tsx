@@ -107,12 +107,12 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
  * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also shows the
  * correct choice.
  */
-function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
+function Prediction({ player, view, scene, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isAnswerWithheld } = view;
   const isSolved = view.isSolved && !isAnswerWithheld;
   const waitingText = isAnswerWithheld
     ? 'Your teacher will reveal the answer. You can wait here, or go on.'
-    : 'The run will show whether you are right.';
+    : `The answer appears ${scene.kind === 'level' ? 'when you have solved the level' : 'at the end of the run'}.`;
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
   const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;

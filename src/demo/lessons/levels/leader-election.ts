@@ -61,13 +61,13 @@ run until term 4`,
   `# Split vote
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout
-# text: The leader n1 has just crashed. In this network, n3 is close to n2, and n4 is close to n5. You decide whose election timeout elapses, and when. Divide the four votes so that no candidate wins.
+# text: The leader n1 has just crashed. In this network, n3 is close to n2, and n4 is close to n5. You can select any follower and make its election timeout elapse at once. Divide the four votes so that no candidate wins.
 # goal: split vote
 # hint: A candidate votes for itself, and every server votes only once per term.
 # hint: You need a second candidate before the RequestVote of the first one reaches it.
 # hint: While time is stopped, make n2 and n5 time out. Then let time run.
 # try: timeout n2 => leader n2 in term 2 => n2 had no rival, and its log was up-to-date, so it won.
-# why: Each server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
+# why: Each running server has voted, and no candidate has three votes: this term will have no leader. With equal timeouts, that could repeat for ever. This is why election timeouts are **randomized**: most likely one server will now time out well before the others, and win the next term.
 # reference: Raft §5.2
 run until leader n1
 run 100ms

@@ -79,7 +79,7 @@ run until equal`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # stop: refused vote, granted vote
 # tools: timeout, heal
-# text: \`x=1\` was committed while n5 was isolated. You decide whose election timeout elapses, and when. Make n5 the leader.
+# text: \`x=1\` was committed while n5 was isolated. You can select any follower and make its election timeout elapse at once. Make n5 the leader.
 # goal: leader n5
 # hint: A RequestVote carries the index and term of the last entry of the candidate. Voters compare them with their own.
 # hint: n5 has to catch up before it becomes a candidate.
