@@ -59,7 +59,7 @@ export function findMessageStop(
       const failedCheck = preview.checks.findLast(({ isMet }) => !isMet);
       const text = `The selected **${message.name}** from n${message.from} is about to arrive. ${preview.summary}.`;
       const atMs = Math.max(previousFrame.atMs, (message.dueMs ?? 0) - LEAD_MS);
-      return { event, message, atMs, text: failedCheck === undefined ? text : `${text} ${failedCheck.text}.` };
+      return { event, message, atMs, text: `${text} ${failedCheck ? `${failedCheck.text}. ` : ''}Run to see it.` };
     }
   }
   return undefined;
