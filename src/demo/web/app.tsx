@@ -17,7 +17,7 @@ import { Logs } from './logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
-import { listHiddenParts } from './scene.ts';
+import { type Scene, listHiddenParts } from './scene.ts';
 import { ViolationSummary, SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
@@ -64,7 +64,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
       {diagram === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
-  const hiddenParts = listHiddenParts(scene).join(' ');
+  const hiddenParts = [...listHiddenParts(scene), ...(isAnswerHidden(scene, view) ? ['answer'] : [])].join(' ');
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
@@ -113,6 +113,12 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   return [diagram, setDiagramShown];
 }
 
+/** Whether the inspector must not say yet what a server will do. The page that invites a click on a message is exempt. */
+function isAnswerHidden({ kind, lesson }: Scene, view: PlayerView): boolean {
+  const isAsking = kind === 'tour' && lesson.question !== undefined && !lesson.text.includes('**Click any message**');
+  return isAsking && (view.isAnswerWithheld || (view.answer === undefined && !view.isSolved));
+}
+
 /** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
 export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
   if (errorMessage === '') return <main className="placeholder">Starting the servers…</main>;
@@ -148,7 +154,13 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
   // Until the fields have been introduced, only the student selects a server.
   const suggestServer = (id: number): Selection =>
     listHiddenParts(scene).includes('fields') ? undefined : { kind: 'server', id };
-  const [selection, setSelection] = useState(() => suggestServer(findLeader(frame)?.id ?? 1));
+  const isOffered = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
+  // A scene opens with the leader selected, unless only other servers offer a move.
+  const [selection, setSelection] = useState(() => {
+    const servers = [findLeader(frame) ?? [], frame.servers].flat();
+    const movable = servers.find((each) => listServerActions(scene, frame, each, 0).some(isOffered));
+    return suggestServer((movable ?? servers[0])?.id ?? 1);
+  });
   // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
   const [stop, setStop] = useState<PlayerView['stop']>();
   if (stop !== view.stop) {
@@ -170,7 +182,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
   const actions: readonly ToolAction[] = [
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
     ...(message === undefined ? [] : listMessageActions(frame, message.id)),
-  ].filter(({ command }) => isAllowed(scene, view.isSolved, command));
+  ].filter(isOffered);
   const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
   useKeys({
     ...Object.fromEntries(frame.servers.map(({ id }) => [id, () => select({ kind: 'server', id })])),

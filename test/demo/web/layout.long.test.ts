@@ -124,6 +124,24 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
   });
 
+  test('the inspector does not answer a question of the tour before the student has', async () => {
+    await openScene(at(TOUR, 12));
+    await page.keyboard.press('m');
+    await page.locator('.checks').waitFor({ state: 'attached' });
+    expect(await page.locator('.checks').isVisible()).toBe(false);
+    await page.getByRole('button', { name: 'Rejects it' }).click();
+    await page.locator('.checks').waitFor();
+  });
+
+  test.each(LEVELS.slice(0, 11))('$title opens on a phone with Run and a move in view', async (level) => {
+    await page.setViewportSize(PHONE);
+    await openScene(level);
+    for (const part of ['.lesson .primary', '.inspector-actions button'])
+      expect(await page.evaluate(`[...document.querySelectorAll('${part}')].some((each) => isInView(each))`)).toBe(
+        true,
+      );
+  });
+
   test('a win by a violation begins with Solved and the explanation', async () => {
     const level = defined(
       LEVELS.find(({ mutantName }) => mutantName !== undefined),

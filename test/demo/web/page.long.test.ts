@@ -94,7 +94,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
           .nth([...question.choices.keys()].indexOf(question.correctKey))
           .click();
         for (const _ of stopEvents) {
-          await page.getByText('is about to arrive').waitFor();
+          await page.getByText(/is about to arrive.*Run to see it/).waitFor();
           await page.getByRole('region', { name: 'Selection' }).getByText('On delivery').waitFor();
           await click(page, /^Run$/);
         }
@@ -134,7 +134,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       PHONE,
     );
     const topOffsets: number[] = [];
-    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '.inspector-actions'])
+    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '[data-hint]'])
       topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
     expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
     expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
