@@ -36,7 +36,7 @@ import { createLogCommand } from '../support/requests.ts';
 /** The key counter cuts this many keys into several segments, and remembers the counts of large ranges. */
 const KEY_COUNT = 600;
 const KEYS_PER_LOAD = 50;
-const ROUNDS = 3;
+const ROUNDS = 4;
 const READ_KINDS = ['range', 'count', 'page', 'txn', 'hash', 'watch'] as const;
 /** With the LSM engine, a checkpoint flushes the memtable. */
 const EVENTS = ['write', 'compaction', 'checkpoint', 'snapshot'] as const;
