@@ -42,20 +42,19 @@ export function encodeReport({ currentLesson, solvedLessons, answers }: Progress
   return query.toString();
 }
 
-/** Parses a report from an untrusted browser. @returns undefined if it names a step, level or answer that does not exist */
-export function parseReport(query: URLSearchParams): ProgressReport | undefined {
-  const currentLesson = query.get('place') ?? '';
-  const solvedLessons = [...new Set(query.getAll('solved'))];
+/**
+ * Parses a report from an untrusted browser. Steps, levels and answers that do not exist are left out, because another version of
+ * the page may have stored them.
+ */
+export function parseReport(query: URLSearchParams): ProgressReport {
+  const place = query.get('place') ?? '';
+  const solvedLessons = [...new Set(query.getAll('solved'))].filter((name) => LESSONS_BY_NAME.has(name));
   const answers = new Map<string, string>();
   for (const answer of query.getAll('answer')) {
     const [, name = '', key = ''] = /^([^:]*):(.*)$/.exec(answer) ?? [];
-    if (!isValidChoice(name, key)) return undefined;
-    answers.set(name, key);
+    if (isValidChoice(name, key)) answers.set(name, key);
   }
-  const isValid =
-    (currentLesson === FREE_PLAY_NAME || LESSONS_BY_NAME.has(currentLesson)) &&
-    solvedLessons.every((name) => LESSONS_BY_NAME.has(name));
-  return isValid ? { currentLesson, solvedLessons, answers } : undefined;
+  return { currentLesson: LESSONS_BY_NAME.has(place) ? place : FREE_PLAY_NAME, solvedLessons, answers };
 }
 
 function isValidChoice(name: string, key: string): boolean {

@@ -17,11 +17,11 @@ export function getOrSetStoredValue(name: 'progress' | 'student' | 'teacher', va
   }
 }
 
-/** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
+/** Adds the result of one lesson to the stored progress, and returns all progress. Damaged parts of the storage are dropped. */
 export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): ProgressReport {
   const storedReport = parseReport(new URLSearchParams(getOrSetStoredValue('progress')));
-  const solved = new Set(storedReport?.solvedLessons);
-  const answers = new Map(storedReport?.answers);
+  const solved = new Set(storedReport.solvedLessons);
+  const answers = new Map(storedReport.answers);
   if (isSolved) solved.add(lessonName);
   // Only the first prediction counts, since afterwards the student knows the correct answer.
   if (answer !== undefined && !answers.has(lessonName)) answers.set(lessonName, answer);

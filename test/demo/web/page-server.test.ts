@@ -113,15 +113,25 @@ test('accepts the report of a student who has done everything', async () => {
   expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(200);
 });
 
+test.each(['removed-level', '__proto__', 'constructor', '%ff%00<b>'])(
+  'keeps the rest of a report that names %s',
+  async (name) => {
+    const known = `solved=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${at(keys, 0)}`;
+    const query = `place=${name}&solved=${name}&answer=${name}:1&${known}&answer=${TOUR_PAGE_NAME}:${name}&answer=${TOUR_PAGE_NAME}`;
+    expect(encodeReport(parseReport(new URLSearchParams(query)))).toBe(
+      new URLSearchParams(`place=free&${known}`).toString(),
+    );
+    expect(await getStatus('PUT', `report?student=${ANN}&${query}`)).toBe(200);
+    expect(await readSummary()).toEqual(
+      expect.objectContaining({ openCountByLesson: { free: 1 }, solvedCountByLesson: { [LEVEL_NAME]: 1 } }),
+    );
+  },
+);
+
 test('rejects hostile requests, which change nothing', async () => {
   const validPath = `report?student=${ANN}&place=free`;
   const cases: readonly (readonly [number, ...Parameters<typeof send>])[] = [
     [400, 'PUT', 'report?student=__proto__&place=free'],
-    [400, 'PUT', `report?student=${ANN}&place=__proto__`],
-    [400, 'PUT', `report?student=${ANN}&place=%ff%00<b>`],
-    [400, 'PUT', `${validPath}&solved=constructor`],
-    [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}:nonsense`],
-    [400, 'PUT', `${validPath}&answer=${TOUR_PAGE_NAME}`],
     [431, 'PUT', `${validPath}&x=${'x'.repeat(9000)}`],
     [413, 'PUT', validPath, { 'transfer-encoding': 'chunked' }],
     [413, 'PUT', validPath, { 'content-length': '1000000000' }],

@@ -142,10 +142,8 @@ export class PageServer {
 
   #acceptReport(query: URLSearchParams, remoteAddress: string, response: ServerResponse): void {
     const id = query.get('student') ?? '';
-    const report = parseReport(query);
-    if (!/^[\da-f]{32}$/.test(id) || report === undefined)
-      return reject(response, 400, 'This report is invalid. Reload the page');
-    this.#classroom.record(id, remoteAddress, report);
+    if (!/^[\da-f]{32}$/.test(id)) return reject(response, 400, 'This report is invalid. Reload the page');
+    this.#classroom.record(id, remoteAddress, parseReport(query));
     return sendJson(response, this.#classroom.listWithheldLessons(id));
   }
 
