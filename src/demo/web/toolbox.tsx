@@ -1,7 +1,14 @@
 /** The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands. */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
-import { type ToolAction, createPartitionCommand, isAllowed, listClusterActions, listLinkActions } from './tools.ts';
+import {
+  type ToolAction,
+  createPartitionCommand,
+  healsNothing,
+  isAllowed,
+  listClusterActions,
+  listLinkActions,
+} from './tools.ts';
 
 /** Draws those tools that the scene allows. */
 export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
@@ -14,7 +21,12 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
   const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
     actions.filter(isActionAllowed).map(({ label, command }) => (
-      <button key={label} title={command} disabled={!isEnabled} onClick={() => void player.runCommand(command)}>
+      <button
+        key={label}
+        title={command}
+        disabled={!isEnabled || healsNothing(command, frame)}
+        onClick={() => void player.runCommand(command)}
+      >
         {label}
       </button>
     ));

@@ -24,6 +24,12 @@ export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: s
   return kind !== 'tour' || isSolved;
 }
 
+/** Whether a command would heal links that have no fault. The page does not offer such a move. */
+export function healsNothing(command: string, { links }: Frame): boolean {
+  const usefulCommands = links.flatMap(({ from, to }) => ['heal', `heal n${from}>n${to}`]);
+  return command.startsWith('heal') && !usefulCommands.includes(command);
+}
+
 /** Returns the commands of a level's solution and wrong attempts, sorted so that their order does not give the solution away. */
 function listLevelCommands({ lesson }: Scene): readonly string[] {
   if (!isLevel(lesson)) return [];
@@ -188,5 +194,5 @@ export function listOfferedCommands(view: {
     ...ids.flatMap((from) => ids.flatMap((to) => (from === to ? [] : listLinkActions(from, to)))),
     ...sides.map((side) => ({ command: createPartitionCommand(scene, ids, side) })),
   ].map(({ command }) => command);
-  return [...new Set(commands)].filter((command) => isAllowed(scene, false, command));
+  return [...new Set(commands)].filter((command) => isAllowed(scene, false, command) && !healsNothing(command, frame));
 }

@@ -5,6 +5,7 @@ import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { IDLE_MS, type PlayerView } from '../../../src/demo/web/player.ts';
+import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
@@ -19,6 +20,13 @@ const LEVEL_WITH_DISABLED_RULE = defined(
 );
 
 describe('a level', () => {
+  test('offers to heal only while a link has a fault', async () => {
+    const player = await openPlayer('elected-by-half');
+    expect(listOfferedCommands(player.view)).not.toContain('heal');
+    await player.runCommand('isolate n1');
+    expect(listOfferedCommands(player.view)).toContain('heal');
+  });
+
   test('is solved by the commands of its solution, and is unsolved again after undo', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     for (const line of FIRST_LEVEL.solution.filter(actsOnCluster)) await player.runCommand(line);
