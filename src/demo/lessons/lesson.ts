@@ -70,8 +70,14 @@ export async function startLesson(
   }
 }
 
+/** Goals are evaluated after every slice of playback, so each list of them is parsed only once. */
+const parsedGoals = new WeakMap<readonly string[], readonly Condition[]>();
+
 export function parseGoals({ goals }: Pick<LessonSetup, 'goals'>): readonly Condition[] {
-  return goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
+  const conditions =
+    parsedGoals.get(goals) ?? goals.map((goal) => defined(parseCondition(goal), `condition "${goal}"`));
+  parsedGoals.set(goals, conditions);
+  return conditions;
 }
 
 /** Parses a line that is known to be a valid command. */

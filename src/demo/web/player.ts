@@ -347,9 +347,13 @@ export class Player {
     if (isLevel(scene.lesson) && !isSolved)
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     let reason: string | undefined;
+    // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state back.
+    const mayBeSolved = (): boolean => !isSolved && (run.nowMs > endMs || this.view.stop !== undefined);
     await run.advance(ms, () => {
       reason ??= this.#findPauseReason?.();
-      return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene)) || this.#findStop(run) !== undefined;
+      return (
+        reason !== undefined || (mayBeSolved() && this.#meetsGoals(run, scene)) || this.#findStop(run) !== undefined
+      );
     });
     if (this.#stopAtMessage(run)) return;
     this.#showLatestState(

@@ -66,8 +66,8 @@ export async function* checkAsStudent(
     const sample = <T>(items: readonly T[], part: number): T[] => items.filter(() => random.chance(part));
     const firstMoves = sample(listOfferedCommands(player.view), Math.sqrt(share));
     const chosen = firstMoves.map((move) => [move]);
-    for (const first of firstMoves) {
-      onProgress?.(`Listing the moves after "${first}"`);
+    for (const [i, first] of firstMoves.entries()) {
+      onProgress?.(`Listing the sequences that begin with move ${i + 1} of ${firstMoves.length}`);
       await player.open(fragment);
       await player.runCommand(first);
       for (const start of [[first], [first, RUN_ONCE]]) {
