@@ -289,10 +289,10 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
   // The frame lists each voter only once, so the tally is unknown if duplicates are counted.
   if (voters === undefined || isCountingDuplicates) return 'count the vote';
   const votes = [...server.votes, from];
-  const voteCountText = `${votes.length} of ${voters.length} votes`;
+  const voteCountText = `With this reply it has received ${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(createGrantedVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${voteCountText} are a majority`, `${voteCountText} are not a majority`, hasWon))
+  if (!check(isMajority, `${voteCountText}, a majority`, `${voteCountText}, not a majority`, hasWon))
     return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }

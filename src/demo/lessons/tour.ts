@@ -61,7 +61,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'An idle cluster',
     stopEvents: ['heartbeat'],
     prelude: ['run until leader n1', 'run until committed 1', 'run 20ms'],
-    text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.',
+    text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.\n\nFor now, ignore what messages say about commits and indexes. The next three pages explain it.',
     question: createQuestion(
       'What prevents another election?',
       'A leader is elected for a fixed time',
@@ -87,7 +87,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'Committing an entry',
     stopEvents: ['commit'],
     prelude: X_IS_SENT,
-    text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
+    text: 'Only n1 has `x=1`, so the entry could still be lost: it is not **committed** yet. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
     question: createQuestion(
       'When may n1 report success?',
       'At once, with its own copy',

@@ -201,6 +201,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
         </section>
         <section aria-label="Selection">
           <Inspector
+            hasPreVote={scene.lesson.extensions?.includes('pre-vote') ?? true}
             frame={frame}
             selection={selection}
             deliveryPreview={message && previewDelivery(message, frame, scene.lesson)}

@@ -20,6 +20,7 @@ export interface InspectorProps {
    * unknown.
    */
   readonly isStudentCode?: boolean;
+  readonly hasPreVote?: boolean;
 }
 
 /** Shows the selection, and the actions that are possible on it. */
@@ -29,7 +30,7 @@ export function Inspector(props: InspectorProps): ReactNode {
   const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
   return (
     <>
-      {server !== undefined && <ServerDetails {...{ server, frame, isStudentCode }} />}
+      {server !== undefined && <ServerDetails {...props} server={server} />}
       {pending !== undefined && <MessageDetails pending={pending} deliveryPreview={deliveryPreview} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
@@ -61,8 +62,8 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
   );
 }
 
-function ServerDetails(props: { server: ServerState; frame: Frame; isStudentCode: boolean }): ReactNode {
-  const { server, frame, isStudentCode } = props;
+function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNode {
+  const { server, frame, isStudentCode = false, hasPreVote = false } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
   const logEnd = findLogEnd(server);
   const state = {
@@ -85,13 +86,13 @@ function ServerDetails(props: { server: ServerState; frame: Frame; isStudentCode
         <small>{faults.length > 0 ? faults.join(', ') : 'Server state'}</small>
       </h2>
       <Fields fields={Object.entries(state)} />
-      {!isStudentCode && <p>{formatText(describeSituation(server, frame))}</p>}
+      {!isStudentCode && <p>{formatText(describeSituation(server, frame, hasPreVote))}</p>}
     </>
   );
 }
 
 /** Describes what a server is doing or waiting for. */
-function describeSituation(server: ServerState, frame: Frame): string {
+function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
   if (status === 'crashed')
     return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log. The rest is volatile (Figure 2).';
@@ -103,7 +104,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   if (role === 'follower') {
     if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
     if (membership === 'none') return 'It is not in the configuration of the cluster.';
-    return 'It becomes a candidate if its election timeout elapses before it hears from a leader or grants a vote.';
+    return `It ${hasPreVote ? 'asks for pre-votes' : 'becomes a candidate'} if its election timeout elapses before it hears from a leader or grants a vote.`;
   }
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
@@ -153,7 +154,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
           ))}
         </div>
       )}
-      {note !== undefined && <small>{formatText(note)}</small>}
+      {note !== undefined && <small className="message-note">{formatText(note)}</small>}
     </>
   );
 }

@@ -55,7 +55,7 @@ export function Logs(props: LogsProps): ReactNode {
       <h2 className="logs-title">
         Logs
         <small>
-          filled: this server knows that the entry is committed
+          <span className="filled-legend">filled: this server knows that the entry is committed</span>
           <br />
           number: term
           <span className="commit-legend">
@@ -88,6 +88,11 @@ export function Logs(props: LogsProps): ReactNode {
         </button>
       )}
       <RemovalNote removedEntries={removedEntries} />
+      {leader?.progress.some(({ nextIndex = 0, matchIndex }) => nextIndex > matchIndex + 1) === true && (
+        <small className="pipelining-note">
+          Our leader may raise nextIndex on sending; Figure 2 waits for the reply.
+        </small>
+      )}
       {ballots.length > 0 && <Votes tallies={ballots} servers={servers} />}
     </>
   );

@@ -85,6 +85,7 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
 const INTRODUCED_PARTS = {
   roles: '**followers**',
   logs: '**entries**',
+  commitment: '**committed**',
   fields: '`commitIndex`',
   nextIndex: '`nextIndex`',
   matchIndex: '`matchIndex`',

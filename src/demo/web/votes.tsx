@@ -56,7 +56,7 @@ export function Votes(props: { tallies: readonly Tally[]; servers: readonly Serv
   return (
     <>
       <h2>
-        Votes <small>{`who has voted for each candidate · majority: ${[...majorities].join(', ')}`}</small>
+        Votes <small>{`cast, but perhaps not received · majority: ${[...majorities].join(', ')}`}</small>
       </h2>
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>

@@ -5,6 +5,7 @@ import { expect, test } from 'vitest';
 import { Client } from '../../../src/demo/web/client.tsx';
 import { layOutRing, MESSAGE_SPACING, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
 import { findLeader } from '../../../src/demo/lessons/run-history.ts';
+import { Inspector } from '../../../src/demo/web/inspector.tsx';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
@@ -184,3 +185,12 @@ test.each([
     expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(`to n1: ${expectedText}`);
   },
 );
+
+test.each([
+  [false, 'It becomes a candidate if'],
+  [true, 'It asks for pre-votes if'],
+])('says what a follower does at its election timeout (pre-vote: %s)', (hasPreVote, text) => {
+  const frame = { atMs: 0, servers: [createServer(1, [])], links: [], pending: [], received: [], sent: [], events: [] };
+  const selection = { kind: 'server', id: 1 } as const;
+  expect(renderToStaticMarkup(createElement(Inspector, { frame, selection, hasPreVote }))).toContain(text);
+});

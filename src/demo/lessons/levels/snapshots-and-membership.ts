@@ -32,7 +32,7 @@ run until equal`,
   `# Joint consensus
 # cluster: 3 nodes, seed 27, n1 n2 first
 # tools: restart
-# text: n4 is replacing n3: the old **configuration** is n1, n2, n3, and the new one is n1, n2, n4. Index 2 added n4 as a non-voting member, to catch up. Index 3 is the joint configuration of old and new. Then all followers crashed. Get the new configuration committed, at index 4, with a single restart.
+# text: n4 is replacing n3: the old **configuration** is n1, n2, n3, and the new one is n1, n2, n4. Index 2 added n4 as a non-voting member, to catch up. Index 3 is the joint configuration of old and new. Then all followers crashed. Get the new configuration committed, at index 4. One restart is enough.
 # goal: committed 4
 # hint: A server uses a configuration as soon as it is in its log, committed or not.
 # hint: In joint consensus, an entry needs a majority of the old configuration and a majority of the new one.
