@@ -52,17 +52,7 @@ export function Logs(props: LogsProps): ReactNode {
   const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? crowdedClass : '';
   return (
     <>
-      <h2 className="logs-title">
-        Logs
-        <small>
-          <span className="filled-legend">filled: this server knows that the entry is committed</span>
-          <br />
-          number: term
-          <span className="commit-legend">
-            &ensp; <i className="bar" /> commitIndex
-          </span>
-        </small>
-      </h2>
+      <Title />
       <div className="logs-scroll">
         <table
           className={`logs ${sizeClass} ${columns.length > 3 || hasStateMachines ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
@@ -95,6 +85,22 @@ export function Logs(props: LogsProps): ReactNode {
       )}
       {ballots.length > 0 && <Votes tallies={ballots} servers={servers} />}
     </>
+  );
+}
+
+function Title(): ReactNode {
+  return (
+    <h2 className="logs-title">
+      Logs
+      <small>
+        <span className="filled-legend">filled: this server knows that the entry is committed</span>
+        <br />
+        number: term
+        <span className="commit-legend">
+          &ensp; <i className="bar" /> commitIndex
+        </span>
+      </small>
+    </h2>
   );
 }
 
