@@ -7,20 +7,23 @@ import type { LabResult } from '../../src/demo/lab/protocol.ts';
 import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
 import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
 import { createMutants } from '../demo/lab/mutants.ts';
+import { SHAPES, SHAPE_BUGS } from '../demo/lab/shapes.ts';
 import { SURVIVORS } from '../demo/lab/survivors.ts';
 import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../demo/lab/verdicts.ts';
 
-const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [options]
+const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [shapes] [options]
 
-Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All three parts together take about a quarter of an hour.
+Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All four parts together take about an hour.
 Exit code 1 when a line begins with WRONG.
 
   bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s
   solutions       each correct solution must pass every run
   mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
+  shapes          every seed must find each mistake in each shape of node, and the correct shapes must pass without a note
 
   --only PATTERN  only the implementations whose names match this regular expression
-  --seeds N       seeds for each bug (default 5)
+  --seeds N       seeds for each bug (default 5); each correct shape gets four times as many
+  --first-seed N  the seed at which the shapes begin, to continue an interrupted measurement (default 1)
   --runs N        runs for each solution (default 20000)
 
 Examples:
@@ -29,12 +32,15 @@ Examples:
 `;
 
 const MEDIAN_CPU_MAX_MS = 5000;
+/** A false alarm is rarer than a miss, so a correct shape is checked with this many times as many seeds as a bug. */
+const SHAPE_SEEDS_FACTOR = 4;
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     only: { type: 'string', default: '' },
     seeds: { type: 'string', default: '5' },
+    'first-seed': { type: 'string', default: '1' },
     runs: { type: 'string', default: '20000' },
     help: { type: 'boolean', short: 'h', default: false },
   },
@@ -104,10 +110,29 @@ async function measureMutants(): Promise<void> {
   }
 }
 
+/** Goes through the whole matrix with one seed before it takes the next, so that a miss shows early. */
+async function measureShapes(): Promise<void> {
+  const bugSeedCount = Number(values.seeds);
+  for (let seed = Number(values['first-seed']); seed <= SHAPE_SEEDS_FACTOR * bugSeedCount; seed++) {
+    const measure = async (fixture: Fixture, isAsExpected: (result: LabResult) => boolean): Promise<void> => {
+      const cpuAtStart = process.cpuUsage();
+      const result = await checkFixture(fixture, seed, true);
+      const { user, system } = process.cpuUsage(cpuAtStart);
+      const cpuText = `${((user + system) / 1e6).toFixed(1)} s`;
+      printRow(isAsExpected(result), fixture.name, `seed ${seed}`, cpuText, summarizeResult(result));
+    };
+    for (const shape of SHAPES.filter(isChosen))
+      await measure(shape, ({ outcome, notes }) => outcome.kind === 'passed' && notes.length === 0);
+    for (const bug of seed <= bugSeedCount ? SHAPE_BUGS.filter(isChosen) : [])
+      await measure(bug, (result) => isBugFound(bug, result));
+  }
+}
+
 const PARTS = new Map([
   ['bugs', measureBugs],
   ['solutions', measureSolutions],
   ['mutants', measureMutants],
+  ['shapes', measureShapes],
 ]);
 
 if (values.help) process.stdout.write(HELP);

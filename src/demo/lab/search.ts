@@ -33,6 +33,8 @@ const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts:
 
 export interface CheckOptions {
   readonly seed: number;
+  /** Reports the first failing run as it is, without shrinking. The verdict is the same, but the report is hard to read. */
+  readonly isVerdictOnly?: boolean;
   /** This callback runs whenever a stage begins, and receives the stages that have passed so far. */
   readonly onProgress?: (progress: { readonly stage: Stage; readonly passed: LabResult['passed'] }) => void;
 }
@@ -119,7 +121,7 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
  * const { outcome } = checkProgram(program, { seed: 1 });
  * if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
-export function checkProgram(program: StudentProgram, { seed, onProgress }: CheckOptions): LabResult {
+export function checkProgram(program: StudentProgram, { seed, isVerdictOnly, onProgress }: CheckOptions): LabResult {
   const passed: LabResult['passed'][number][] = [];
   const persistenceChecker = new PersistenceChecker();
   program.setMuted?.(true);
@@ -138,10 +140,10 @@ export function checkProgram(program: StudentProgram, { seed, onProgress }: Chec
         const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}/${runNumber}` };
         const run = playNumberedRun(setup, runNumber, stage === 4 ? persistenceChecker : undefined);
         if (run !== undefined) failedRuns.push(run);
-        if (run?.actions.length === 0) break;
+        if (run !== undefined && (isVerdictOnly || run.actions.length === 0)) break;
       }
       if (failedRuns.length === 0) continue;
-      const failure = describeFailure(replayWithPrints(findShortest(failedRuns)));
+      const failure = describeFailure(isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(findShortest(failedRuns)));
       // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };

@@ -4,6 +4,7 @@ import { runLab } from '../../../src/demo/lab/run-lab.ts';
 import { BUGS, DEVIATIONS, UNCONVENTIONAL_NODES } from './bugs.ts';
 import { SOLUTIONS, applyEdit, readSource, withFixture } from './fixtures.ts';
 import { createMutants } from './mutants.ts';
+import { SHAPES, SHAPE_BUGS } from './shapes.ts';
 import { SURVIVORS } from './survivors.ts';
 import { checkFixture, findCodeError, isBugFound, summarizeResult } from './verdicts.ts';
 
@@ -15,6 +16,11 @@ test('the text that an edit replaces must occur exactly once', () => {
 
 test('the edits of every fixture apply, and no two fixtures have the same source', () => {
   const fixtures = [...SOLUTIONS, ...BUGS, ...DEVIATIONS, ...UNCONVENTIONAL_NODES];
+  expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
+});
+
+test('the edit of every mistake applies to its shape', () => {
+  const fixtures = [...SHAPES, ...SHAPE_BUGS];
   expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
 });
 

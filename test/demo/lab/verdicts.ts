@@ -9,8 +9,8 @@ import type { Bug, Deviation } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
 /** Checks a fixture as `oxide-kv lab` does, but without a worker, so that the benchmark can measure the CPU time of the check. */
-export function checkFixture(fixture: Fixture, seed: number): Promise<LabResult> {
-  return withFixture(fixture, (path) => checkProgram(loadProgram(path), { seed }));
+export function checkFixture(fixture: Fixture, seed: number, isVerdictOnly = false): Promise<LabResult> {
+  return withFixture(fixture, (path) => checkProgram(loadProgram(path), { seed, isVerdictOnly }));
 }
 
 export function findCodeError({ outcome }: LabResult): CodeError | undefined {
