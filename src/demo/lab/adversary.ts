@@ -6,6 +6,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
+import { measureTimeouts } from './isolated-node.ts';
 import type { PersistenceChecker } from './persistence.ts';
 import { countCommonEntries, isSameEntry } from './safety.ts';
 import type { FaultFreePlan, Message, Trigger, Step, LabSimulation, LabNode } from './simulation.ts';
@@ -15,7 +16,16 @@ import type { FaultFreePlan, Message, Trigger, Step, LabSimulation, LabNode } fr
  * This technique is called swarm testing.
  */
 const PROBABILITIES = [0, 0.1, 0.3, 0.6];
-const MESSAGES_PER_EXCHANGE_MAX = 40;
+/** An exchange ends after this many messages, and a few more for each entry, because a leader may send one entry at a time. */
+const MESSAGES_PER_EXCHANGE_MAX = 30;
+const MESSAGES_PER_ENTRY = 4;
+/** Some mistakes do no harm in a short log. In this share of the runs, clients therefore send bursts of commands. */
+const LONG_RUN_PROBABILITY = 0.1;
+/** Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost less. */
+const BURST_SIZES = [8, 12, 12, 12, 24, 24, 40, 90];
+const LOG_ENTRIES_MAX = 100;
+/** A leader that checks its quorum is assumed to step down after at most this many heartbeats without a response. */
+const UNANSWERED_HEARTBEATS_MAX = 24;
 const OLD_MESSAGES_MAX = 30;
 
 type Nodes = readonly LabNode[];
@@ -45,6 +55,15 @@ export class Adversary {
    */
   readonly #crashProbabilities = new Map<string, number>();
   #persistenceChecker: PersistenceChecker | undefined;
+  /** The size of the largest burst of commands, which is 0 in a run with short logs. */
+  readonly #burstSize: number;
+  /** How long a node is given to respond. This is well below its election timeout, so that waiting rarely starts an election. */
+  readonly #responseTimeMs: number;
+  /** Whether the nodes have a short timer from the start. Waiting for such nodes always brings their election timeout closer. */
+  readonly #isTicking: boolean;
+  /** The nodes that may have put off work until a timer fires, such as emptying an outbox or persisting a batch. */
+  readonly #busyNodes = new Set<LabNode>();
+  #hasExploitedWithdrawnVote = false;
 
   /** @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their state */
   constructor(simulation: LabSimulation, random: Random, persistenceChecker?: PersistenceChecker) {
@@ -56,6 +75,9 @@ export class Adversary {
       redelivery: random.pick([0, 0.3, 0.9]),
       messageLoss: random.pick(PROBABILITIES) / 3,
     };
+    this.#burstSize = simulation.stage > 1 && random.chance(LONG_RUN_PROBABILITY) ? random.pick(BURST_SIZES) : 0;
+    this.#responseTimeMs = (measureTimeouts(simulation.program)?.shortestMs ?? 0) / 2;
+    this.#isTicking = [...simulation.node(1).timers.values()].some((dueMs) => dueMs <= this.#responseTimeMs);
   }
 
   /**
@@ -124,7 +146,7 @@ export class Adversary {
     const random = this.#random;
     const { nodes, stage, majority } = this.#simulation;
     const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
-    for (let count = 0; count < commandCount && isLeader(leader); count++) this.#takeStep(leader, { kind: 'command' });
+    this.#sendCommands(leader, commandCount + this.#chooseBurstSize(leader, 0.5));
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(leader);
     const peers = this.#listPeers(leader);
     if (lacksMajority) {
@@ -144,6 +166,20 @@ export class Adversary {
       this.#takeStep(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
   }
 
+  /** In a run with long logs, returns the size of a burst of commands with the given probability. Otherwise returns 0. */
+  #chooseBurstSize(leader: LabNode, probability: number): number {
+    if (this.#burstSize === 0 || !this.#random.chance(probability)) return 0;
+    const size = this.#random.int(this.#burstSize / 2, this.#burstSize);
+    return Math.max(0, Math.min(size, LOG_ENTRIES_MAX - leader.state.log.length));
+  }
+
+  #sendCommands(leader: LabNode, count: number): void {
+    const expectedLength = leader.state.log.length + count;
+    for (let sent = 0; sent < count && isLeader(leader); sent++) this.#takeStep(leader, { kind: 'command' });
+    // A leader may collect commands, and append them when a timer fires.
+    if (leader.state.log.length < expectedLength) this.#awaitResponse(leader);
+  }
+
   /**
    * Chooses the nodes that receive the candidate's vote requests. Usually it chooses just enough eligible voters for a majority.
    * If `mustWin` is false, it sometimes includes nodes that must reject the candidate, or chooses one node too few.
@@ -156,20 +192,20 @@ export class Adversary {
     return this.#chooseRandomly(canWin ? eligibleVoters : this.#listPeers(candidate), count);
   }
 
-  /** Tries to elect `candidate` with the votes of `voters`. It stops before any other node has learned the result. */
-  #elect(candidate: LabNode, voters: Nodes): void {
-    const hasWon = (): boolean =>
-      isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm);
-    for (let attempt = 0; attempt < 4 && !hasWon(); attempt++) {
+  /** Tries to elect `candidate` with the votes of `voters`. By default, it stops before any other node has learned the result. */
+  #elect(
+    candidate: LabNode,
+    voters: Nodes,
+    isDone = (): boolean =>
+      isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm),
+  ): void {
+    for (let attempt = 0; attempt < 4 && !isDone(); attempt++) {
       // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader rejects them until it
       // notices that it has lost its quorum. After two failed attempts, the adversary therefore fires the voters' timers.
-      for (const voter of attempt === 2 ? voters : []) {
-        for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
-          this.#takeStep(voter, { kind: 'timer' });
-      }
+      for (const voter of attempt === 2 ? voters : []) this.#timeOut(voter);
       const firstMessageId = this.#simulation.sentMessages.length;
-      this.#takeStep(candidate, { kind: 'timer' });
-      this.#exchangeMessages([candidate, ...voters], firstMessageId, hasWon);
+      this.#fireTimer(candidate);
+      this.#exchangeMessages([candidate, ...voters], firstMessageId, isDone);
     }
   }
 
@@ -203,7 +239,7 @@ export class Adversary {
     if (node === undefined) return;
     this.#elect(node, this.#chooseVoters(node, true));
     if (!isLeader(node)) return;
-    this.#takeStep(node, { kind: 'command' });
+    this.#sendCommands(node, 1);
     this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
     this.#replicate(node, this.#chooseRandomly(this.#listPeers(node), majority - 2));
   }
@@ -228,11 +264,16 @@ export class Adversary {
         ) {
           this.#takeStep(leader, { kind: 'timer' });
         }
+        // After a burst at this point, the follower acknowledges a log that is much shorter than the leader's.
+        this.#sendCommands(leader, this.#chooseBurstSize(leader, 0.15));
+        const lossProbability = this.#probabilities.messageLoss / (1 + this.#burstSize / 4);
         this.#exchangeMessages(
           [leader, follower],
           firstMessageId,
-          () => isDone() || this.#random.chance(this.#probabilities.messageLoss),
+          () => isDone() || this.#random.chance(lossProbability),
         );
+        // A leader may read its responses, or advance its commitIndex, only when a timer fires.
+        if (!isDone() && leader.state.commitIndex < leader.state.log.length) this.#awaitResponse(leader);
         if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
       }
     }
@@ -243,6 +284,7 @@ export class Adversary {
     const firstMessageId = this.#simulation.sentMessages.length;
     const oldMessages = this.#simulation.sentMessages.filter(({ to }) => to === node.id);
     for (const message of this.#chooseRandomly(oldMessages, count)) this.#deliver(message);
+    this.#awaitResponse(node);
     if (this.#random.chance(0.3))
       this.#exchangeMessages([node, this.#random.pick(this.#listPeers(node))], firstMessageId);
   }
@@ -257,14 +299,17 @@ export class Adversary {
     const firstMessageId = sentMessages.length;
     const candidates = this.#chooseRandomly(nodes, random.pick([1, 2]));
     const timeoutProbability = random.pick(PROBABILITIES) / 2;
-    for (const node of candidates) this.#takeStep(node, { kind: 'timer' });
+    for (const node of candidates) this.#fireTimer(node);
     for (
       let remaining = candidates.length === 2 ? 8 * nodes.length : 0;
       remaining > 0 && sentMessages.length > firstMessageId;
       remaining--
     ) {
-      if (random.chance(timeoutProbability)) this.#takeStep(random.pick(candidates), { kind: 'timer' });
-      this.#deliver(random.pick(sentMessages.slice(firstMessageId)), this.#probabilities.restart / 2);
+      if (random.chance(timeoutProbability)) this.#fireTimer(random.pick(candidates));
+      const message = random.pick(sentMessages.slice(firstMessageId));
+      const receiver = this.#simulation.node(message.to);
+      this.#deliver(message, this.#probabilities.restart / 2);
+      if (!isLeader(receiver)) this.#awaitResponse(receiver);
     }
   }
 
@@ -279,38 +324,85 @@ export class Adversary {
       nodes.filter((node) => !isLeader(node)),
       2,
     );
+    const others = nodes.filter((node) => !rivals.includes(node));
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
     for (const rival of rivals) {
-      for (let remaining = 3; remaining > 0 && rival.state.currentTerm < term; remaining--)
-        this.#takeStep(rival, { kind: 'timer' });
+      // With pre-vote, a node needs the consent of a majority to raise its term. Without it, no message is delivered here.
+      for (let remaining = 3; remaining > 0 && rival.state.currentTerm < term; remaining--) {
+        const { currentTerm } = rival.state;
+        this.#elect(rival, others, () => rival.state.currentTerm > currentTerm);
+      }
+      this.#awaitResponse(rival);
     }
-    const others = nodes.filter((node) => !rivals.includes(node));
     if (this.#random.chance(0.3)) return this.#exchangeMessages(nodes, firstMessageId);
     for (const rival of rivals) {
-      this.#exchangeMessages([rival, ...this.#chooseRandomly(others, majority - 1)], firstMessageId, () =>
-        isLeader(rival),
+      const freeVoters = this.#listPeers(rival).filter(
+        ({ state }) => state.currentTerm < term || state.votedFor === null,
       );
+      const voters = this.#chooseRandomly(freeVoters.length + 1 >= majority ? freeVoters : others, majority - 1);
+      // Only the rival's own messages are delivered at first, so that it does not hear that the other one has won.
+      const firstResponseId = sentMessages.length;
+      for (const message of sentMessages.slice(firstMessageId))
+        if (message.from === rival.id && voters.some(({ id }) => id === message.to)) this.#deliver(message);
+      this.#exchangeMessages([rival, ...voters], firstResponseId, () => isLeader(rival));
       if (!isLeader(rival)) this.#deliverOldMessages(rival);
+      else if (rival === rivals[0]) this.#provokeVoteWithdrawal(rival, voters);
     }
+  }
+
+  /** Causes one of the events at which a node might take back the vote that it has given to a leader, or to itself. */
+  #provokeVoteWithdrawal(leader: LabNode, voters: Nodes): void {
+    const random = this.#random;
+    if (random.chance(0.4)) this.#replicate(leader, voters);
+    if (random.chance(0.3)) this.#deliverOldMessages(random.pick([leader, ...voters]));
+    if (random.chance(0.5)) this.#timeOut(random.pick([leader, random.pick(voters)]));
   }
 
   /**
    * Delivers, in order, the messages between the nodes of a group, starting with `firstMessageId`. All other messages stay in
-   * flight.
+   * flight. Whenever no message is left, the nodes get time to respond from a timer.
    */
   #exchangeMessages(group: Nodes, firstMessageId: number, isDone = (): boolean => false): void {
-    const { sentMessages } = this.#simulation;
+    const { sentMessages, longestLogLength } = this.#simulation;
     const ids = group.map(({ id }) => id);
-    for (
-      let id = firstMessageId, remaining = MESSAGES_PER_EXCHANGE_MAX;
-      id < sentMessages.length && remaining > 0 && !isDone();
-      id++
-    ) {
-      const message = at(sentMessages, id);
+    // A leader always has a heartbeat to send, so the exchange waits for it only while another log differs from its own.
+    const isAwaited = (node: LabNode): boolean =>
+      this.#busyNodes.has(node) && (!isLeader(node) || group.some((other) => compareLogs(other, node) !== 0));
+    let remaining = MESSAGES_PER_EXCHANGE_MAX + MESSAGES_PER_ENTRY * longestLogLength;
+    for (let id = firstMessageId; remaining > 0 && !isDone();) {
+      const message = sentMessages[id];
+      if (message === undefined) {
+        const node = group.findLast(isAwaited);
+        if (node === undefined) return;
+        if (this.#awaitResponse(node)) remaining -= 0.5;
+        continue;
+      }
+      id += 1;
       if (!ids.includes(message.from) || !ids.includes(message.to)) continue;
       remaining -= 1;
       this.#deliver(message, this.#probabilities.restart / 6);
     }
+  }
+
+  /** Fires the short timers of a node that may have put off work, until it sends a message. Returns whether a timer fired. */
+  #awaitResponse(node: LabNode): boolean {
+    const { steps } = this.#simulation;
+    const stepCount = steps.length;
+    if (this.#busyNodes.delete(node)) this.#takeStep(node, { kind: 'timer', withinMs: this.#responseTimeMs });
+    return steps.length > stepCount;
+  }
+
+  /** Fires a node's election or heartbeat timer. Work that the node has put off comes first, because its timer is due earlier. */
+  #fireTimer(node: LabNode): void {
+    if (!isLeader(node)) this.#awaitResponse(node);
+    this.#takeStep(node, { kind: 'timer' });
+    if (!isLeader(node)) this.#awaitResponse(node);
+  }
+
+  /** Lets a node hear nothing until its election timeout elapses. A leader steps down then if it checks its quorum. */
+  #timeOut(node: LabNode): void {
+    for (let count = 0; count < UNANSWERED_HEARTBEATS_MAX && (count === 0 || isLeader(node)); count++)
+      this.#fireTimer(node);
   }
 
   #deliver(message: Message, restartProbability = 0): void {
@@ -327,10 +419,26 @@ export class Adversary {
       trigger,
       randomValue: this.#random.fraction(),
     });
+    if (step === undefined) return;
+    const { previousState, state, sent } = step;
+    const hasWaitedInVain = trigger.kind === 'timer' && sent.length === 0 && state.role === previousState.role;
+    if (hasWaitedInVain || (this.#isTicking && sent.length > 0)) this.#busyNodes.delete(node);
+    else this.#busyNodes.add(node);
+    this.#crashIfUnpersisted(node, step);
+    // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a mistake.
+    const hasWithdrawnVote =
+      state.currentTerm === previousState.currentTerm && previousState.votedFor !== null && state.votedFor === null;
+    if (!hasWithdrawnVote || this.#hasExploitedWithdrawnVote || this.#random.chance(0.5)) return;
+    this.#hasExploitedWithdrawnVote = true;
+    this.#exploitStateLoss(node, step);
+  }
+
+  /** Sometimes crashes a node that has just sent a message without having persisted its state. */
+  #crashIfUnpersisted(node: LabNode, step: Step): void {
     const persistenceChecker = this.#persistenceChecker;
-    const stateLoss = step === undefined ? undefined : persistenceChecker?.findStateLoss(simulation, step);
-    if (step === undefined || stateLoss === undefined) return;
-    const stepKind = `${step.previousState.role} ${step.state.role} ${trigger.kind} ${stateLoss.fields.join()}`;
+    const stateLoss = persistenceChecker?.findStateLoss(this.#simulation, step);
+    if (stateLoss === undefined) return;
+    const stepKind = `${step.previousState.role} ${step.state.role} ${step.input.kind} ${stateLoss.fields.join()}`;
     const crashProbability = this.#crashProbabilities.get(stepKind) ?? this.#random.pick([0, 0, 0.3, 1]);
     this.#crashProbabilities.set(stepKind, crashProbability);
     if (!this.#random.chance(crashProbability)) return;
@@ -342,27 +450,30 @@ export class Adversary {
   }
 
   /**
-   * Delivers the messages that a crashed node sent in its last step, so that the other nodes rely on them. Then tries to make the
-   * crashed node contradict those messages.
+   * Tries to make a node contradict itself after it has lost state, in a crash or by taking back its vote. The messages of its
+   * last step are delivered first, so that the other nodes rely on them.
    */
-  #exploitStateLoss(crashedNode: LabNode, { sent, state: { currentTerm: term } }: Step): void {
+  #exploitStateLoss(forgetfulNode: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;
-    // Nodes that are in earlier terms must not learn of the crashed node's term, because they are needed as rivals.
+    // Nodes that are in earlier terms must not learn of that node's term, because they are needed as rivals.
     for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
-    if (earlierTermNodes.length === 0 || (crashedNode.state.currentTerm >= term && crashedNode.state.votedFor !== null))
+    if (
+      earlierTermNodes.length === 0 ||
+      (forgetfulNode.state.currentTerm >= term && forgetfulNode.state.votedFor !== null)
+    )
       return;
-    // The rival is either a deposed leader that the crashed node would follow again, or a candidate in the term that the crashed
-    // node has forgotten.
+    // The rival is either a deposed leader that the node would follow again, or a candidate in the term whose vote the node has
+    // forgotten.
     const rival = this.#random.pick(earlierTermNodes);
     for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
-      this.#takeStep(rival, { kind: 'timer' });
+      this.#fireTimer(rival);
     }
     const followers = this.#listPeers(rival).filter(
-      (node) => rival === crashedNode || node === crashedNode || earlierTermNodes.includes(node),
+      (node) => rival === forgetfulNode || node === forgetfulNode || earlierTermNodes.includes(node),
     );
     if (!isLeader(rival)) this.#elect(rival, followers);
-    if (isLeader(rival)) this.#takeStep(rival, { kind: 'command' });
+    if (this.#simulation.stage > 1) this.#sendCommands(rival, 1);
     this.#replicate(rival, followers);
   }
 

@@ -26,12 +26,16 @@ export const LATENCY_MS = 5;
 const ELECTION_LIMIT_IN_TIMEOUTS = 50;
 const STABLE_PERIOD_IN_TIMEOUTS = 4;
 const REPLICATION_LIMIT_IN_TIMEOUTS = 20;
+/** A correct leader may need one heartbeat for each entry to find where a follower's log matches, and another one to send it. */
+const REPLICATION_TIMEOUTS_PER_ENTRY = 2;
 const ELECTION_TIMEOUT_MIN_MS = 300;
 const ELECTION_TIMEOUT_MAX_MS = 10_000;
 
 /** A message storm is reported if the nodes send more than this many messages per node within `STORM_WINDOW_MS`. */
 const STORM_MESSAGES_PER_NODE = 500;
 const STORM_WINDOW_MS = 500;
+/** The limit is higher for long logs, because each heartbeat may start another series of requests to a follower that is behind. */
+const STORM_MESSAGES_PER_NODE_AND_ENTRY = 60;
 
 /** The ids of actions in the fault-free phase begin here, far above those of the adversary. */
 const FIRST_ACTION_ID = 1_000_000;
@@ -45,11 +49,15 @@ class FaultFreePhase {
   /** The messages of this phase in the order of their arrival. The first `#arrivedCount` of them have arrived. */
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
+  readonly #stormMessageCount: number;
 
   constructor(simulation: LabSimulation, { seed, downNodeIds }: FaultFreePlan) {
     this.#simulation = simulation;
     this.#random = new Random(seed);
     this.runningNodes = simulation.nodes.filter(({ id }) => !downNodeIds.includes(id));
+    this.#stormMessageCount =
+      this.runningNodes.length *
+      Math.max(STORM_MESSAGES_PER_NODE, STORM_MESSAGES_PER_NODE_AND_ENTRY * simulation.longestLogLength);
     for (const node of simulation.nodes) {
       for (const [name, dueMs] of node.timers) node.timers.set(name, dueMs - node.clockMs);
       node.clockMs = 0;
@@ -66,7 +74,7 @@ class FaultFreePhase {
       atMs: this.nowMs,
     });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
-    const limit = STORM_MESSAGES_PER_NODE * this.runningNodes.length;
+    const limit = this.#stormMessageCount;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
       throw new Violation('No storm', `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`, [node]);
     }
@@ -147,6 +155,8 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   const leader = awaitLeader(phase, timeoutMs);
   if (simulation.stage < 2) return;
 
+  const limitMs =
+    timeoutMs * Math.max(REPLICATION_LIMIT_IN_TIMEOUTS, REPLICATION_TIMEOUTS_PER_ENTRY * simulation.longestLogLength);
   const input = phase.takeStep(leader.id, { kind: 'command' })?.input;
   const command = input?.kind === 'command' ? input.command : undefined;
   const expectAllCatchUp = (
@@ -154,7 +164,6 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
     problemText: string,
     isBehind: (node: LabNode) => boolean,
   ): void => {
-    const limitMs = REPLICATION_LIMIT_IN_TIMEOUTS * timeoutMs;
     if (phase.runUntil(() => !phase.runningNodes.some(isBehind), limitMs)) return;
     const { id } = isBehind(leader) ? leader : (phase.runningNodes.find(isBehind) ?? leader);
     const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${problemText}.`;

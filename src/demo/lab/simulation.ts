@@ -34,7 +34,8 @@ export interface Message extends SentMessage {
 
 /** The input that triggers a step of a node. */
 export type Trigger =
-  | { readonly kind: 'timer' }
+  /** If `withinMs` is set, at most that much time passes on the node's clock, so timers that are due later do not fire. */
+  | { readonly kind: 'timer'; readonly withinMs?: number }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'command' }
   /**
@@ -135,6 +136,10 @@ export class LabSimulation {
     return at(this.nodes, id - 1);
   }
 
+  get longestLogLength(): number {
+    return Math.max(...this.nodes.map(({ state }) => state.log.length));
+  }
+
   /** Runs the constructors of all nodes. */
   start(random: Random): void {
     for (const node of this.nodes) {
@@ -158,7 +163,7 @@ export class LabSimulation {
     node.clockMs = action.atMs ?? node.clockMs;
     switch (trigger.kind) {
       case 'timer':
-        return this.#fireTimers(node, action);
+        return this.#fireTimers(node, action, node.clockMs + (trigger.withinMs ?? Infinity));
       case 'message': {
         const { id, from, json, deliveryCount } = trigger.message;
         const step = this.#recordStep(this.steps, action, {
@@ -226,11 +231,11 @@ export class LabSimulation {
    * Fires the timers of one node until the node sends a message or changes its role. A node that counts ticks therefore behaves
    * like a node that sets a single long timer.
    */
-  #fireTimers(node: LabNode, action: Action): Step | undefined {
+  #fireTimers(node: LabNode, action: Action, untilMs: number): Step | undefined {
     let step: Step | undefined;
     for (let remainingTicks = action.atMs === undefined ? TICKS_MAX : 1; remainingTicks > 0; remainingTicks--) {
       const timer = findNextTimer(node);
-      if (timer === undefined) break;
+      if (timer === undefined || timer.dueMs > untilMs) break;
       const event = { kind: 'timer', name: timer.name } as const;
       step ??= this.#recordStep(this.steps, action, event);
       step.input = event;
