@@ -12,6 +12,17 @@ export interface KeyAction {
   readonly toCommands: (context: ActionContext) => readonly string[];
 }
 
+export type HelpRow = readonly [syntax: string, meaning: string];
+
+/** The keys and commands that a source offers. */
+export interface Controls {
+  /** These keys are neither listed nor handled. They are named as on the screen, such as `Enter`. */
+  readonly unavailableKeys: readonly string[];
+  /** The examples that the empty prompt shows. */
+  readonly commandHint: string;
+  readonly commandHelp: readonly HelpRow[];
+}
+
 /**
  * The rates of the write load, in writes per second. The load starts at the first rate, and the `w` key cycles through the rates.
  */
@@ -66,6 +77,27 @@ export const MENU: readonly KeyAction[] = [
   defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),
   defineAction('r', 'Remove the member', 'it leaves the cluster', 'remove $node'),
 ];
+
+export const STORE_CONTROLS: Controls = {
+  unavailableKeys: [],
+  commandHint: 'set KEY VALUE · get KEY · del KEY · crash n1',
+  commandHelp: [
+    ['set x 1', 'write a key'],
+    ['get x, del x', 'read, delete key'],
+    ['get x via n2', 'ask one node'],
+    ['cas x 1 2', 'compare and set'],
+    ['partition n1 | n2', 'split the nodes'],
+    ['cut n1>n2', 'cut one link'],
+    ['slow n1>n2 40ms', 'delay one link'],
+    ['lossy n1>n2 50%', 'drop messages'],
+    ['disk n1 slow', 'slow/full/failing'],
+    ['add learner', 'add a non-voter'],
+    ['promote n6', 'let it vote'],
+    ['wipe n1', 'erase its disk'],
+    ['replace n1', 'swap in new node'],
+    ['reset', 'clear keys, faults'],
+  ],
+};
 
 /** @param commands a function, or one command in which `$node` stands for the selected node */
 function defineAction(key: string, label: string, help: string, commands: string | KeyAction['toCommands']): KeyAction {

@@ -5,14 +5,25 @@ import { type ElectionTimer, isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { ClusterViewWithTime, TimeView } from '../../sim/time-travel/view.ts';
+import type { Controls } from './actions.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
 import { findNode, isFollowingLeader, isInMinority, isVoter } from './queries.ts';
 import type { TourPage } from './tour.ts';
 
+const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
+  linearizable: { text: '✓ linearizable', tone: 'good' },
+  unchecked: { text: '? partly checked', tone: 'warning' },
+  violated: { text: '× NOT linearizable', tone: 'bad' },
+};
+
+/** A text of the header, for a wide and for a narrow terminal. */
+type HeaderText = Readonly<Record<'wide' | 'narrow', string>>;
+
 /** The state of one frame of the dashboard. All texts in it are safe to print, except those of `inspectedNode`. */
 export interface DashboardState {
   readonly uiState: UiState;
+  readonly controls: Controls;
   /** The id of the node that hotkeys act on. */
   readonly selectedNodeId: number;
   readonly summary: ClusterSummary;
@@ -43,8 +54,15 @@ export interface UiState {
 }
 
 /** The state of the cluster as a whole. */
-export interface ClusterSummary
-  extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
+export interface ClusterSummary extends Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
+  /** Says what kind of cluster this is. A simulated cluster shows its time instead. */
+  readonly title: HeaderText;
+  /** The number of writes that have succeeded. `countLabel` says how that is known. */
+  readonly acknowledgedCount: number;
+  readonly countLabel: HeaderText;
+  readonly verdict: EventText;
+  /** A lasting problem, which is explained in the footer. */
+  readonly alert: string | undefined;
   /** `HEALTHY` means that every voter follows the leader. An injected fault counts only once the nodes feel its effect. */
   readonly health: 'HEALTHY' | 'DEGRADED' | 'NO LEADER';
   /** The client address (`host:port`) of a running node, if possible of one that follows the leader. It is empty if the nodes do not listen for clients. */
@@ -53,8 +71,6 @@ export interface ClusterSummary
   readonly loadRate: number;
   /** The delay of every link under `--slow`. */
   readonly baseDelayMs?: number | undefined;
-  /** How the threads of a real cluster reach each other. */
-  readonly transport?: ClusterView['transport'];
   /** The state of virtual time; undefined for a real cluster. */
   readonly time: (Pick<TimeView, 'isRunning' | 'isPast' | 'speed'> & { readonly atMs: number }) | undefined;
 }
@@ -80,7 +96,7 @@ export interface NodeSummary {
   /** The first entry of each term in the log. */
   readonly terms: readonly LogPosition[];
   /** The leader's replication progress for this node. It is undefined for the leader itself, and while there is no leader. */
-  readonly progress: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
+  readonly progress: { readonly matchIndex: number; readonly nextIndex?: number } | undefined;
   /** The running election timer. It is present only under `--slow`, since at full speed it restarts several times in each frame. */
   readonly electionTimer?: ElectionTimer | undefined;
 }
@@ -92,12 +108,21 @@ export interface EventLine extends EventText {
 }
 
 /** Summarizes a cluster, and the history of the requests that the executor has sent to it. */
-export function summarizeCluster(view: ClusterViewWithTime, executor: Executor): ClusterSummary {
+export function summarizeCluster(
+  view: ClusterViewWithTime,
+  nodes: readonly NodeSummary[],
+  executor: Executor,
+): ClusterSummary {
   const { leader, term, runningCount, quorum, time, atMs } = view;
+  const { acknowledgedCount, verdict } = executor.summary;
   const followers = view.nodes.filter((node) => isFollowingLeader(view, node));
   const isHealthy = view.nodes.filter(isVoter).every((node) => followers.includes(node));
   return {
-    ...executor.summary,
+    title: describeRealCluster(view.transport, executor.cluster.baseDelayMs),
+    acknowledgedCount,
+    countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
+    verdict: VERDICTS[verdict],
+    alert: describeRefusal(nodes, quorum),
     health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
     leader,
     term,
@@ -106,8 +131,15 @@ export function summarizeCluster(view: ClusterViewWithTime, executor: Executor):
     clientAddress: (followers[0] ?? view.nodes.find(({ state }) => state === 'running'))?.client ?? '',
     loadRate: executor.workload.rate,
     baseDelayMs: executor.cluster.baseDelayMs,
-    transport: view.transport,
     time: time && { atMs, isRunning: time.isRunning, isPast: time.isPast, speed: time.speed },
+  };
+}
+
+export function describeRealCluster(transport: ClusterView['transport'], baseDelayMs = 0): HeaderText {
+  const name = transport === 'tcp' ? 'TCP' : 'MessageChannel';
+  return {
+    wide: `real cluster · ${baseDelayMs > 0 ? `${name}, ${baseDelayMs} ms delay` : `threads over ${name}`}`,
+    narrow: `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${transport === 'tcp' ? ', TCP' : ''}`,
   };
 }
 

@@ -1,15 +1,15 @@
 /**
- * The dashboard has three parts. session.ts runs commands on the cluster, dashboard-state.ts collects the plain data that the screen
+ * The dashboard has three parts. session.ts runs commands on a source (source.ts), dashboard-state.ts collects the plain data that the screen
  * shows, and the Ink components in components/ draw that data.
  */
 import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
-import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { LOAD_RATES } from './actions.ts';
 import { countKeyspaceRows, Screen } from './components/screen.tsx';
 import { createKeyDecoder } from './keys.ts';
 import { isTooSmall, type Size } from './layout.ts';
 import { DashboardSession } from './session.ts';
+import type { DashboardSource } from './source.ts';
 import { createInkInput, createInkOutput, readTerminalSize } from './terminal.ts';
 
 const CURSOR_HOME = '\u001b[H';
@@ -18,7 +18,7 @@ const ERASE_SCREEN = '\u001b[2J';
 const REDRAW_DELAY_MS = 50;
 
 export interface DashboardOptions {
-  readonly cluster: InteractiveCluster;
+  readonly source: DashboardSource;
   /** The dashboard ends when this promise settles. */
   readonly stopped: Promise<void>;
   /**
@@ -35,8 +35,8 @@ export interface DashboardOptions {
  * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
  */
 export async function runDashboard(options: DashboardOptions): Promise<{ exitMessage: string }> {
-  const { cluster, stopped, isReplay = false } = options;
-  const session = new DashboardSession(cluster, () => app.unmount());
+  const { source, stopped, isReplay = false } = options;
+  const session = new DashboardSession(source, () => app.unmount());
   if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
   const app = render(<Dashboard session={session} />, {
     stdin: createInkInput(process.stdin),

@@ -81,6 +81,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   if (uiState.input !== undefined) return editInput(key, uiState.input);
   if (key.startsWith(PASTED))
     return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
+  if (dashboard.controls.unavailableKeys.includes(key === 'return' ? 'Enter' : key))
+    return createWarningResult('This key does nothing here. Press ? for the list of keys.');
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);

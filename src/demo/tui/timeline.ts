@@ -25,9 +25,14 @@ export class Timeline {
 
   addView({ atMs, nodes, time }: ClusterViewWithTime): void {
     if (time?.isPast === true) return;
-    const second = Math.floor(atMs / 1000);
     const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);
-    if (revisions.length > 0) this.#revisionBySecond.set(second, Math.max(...revisions));
+    if (revisions.length > 0) this.addRevision(atMs, Math.max(...revisions));
+  }
+
+  /** Records the number of writes that have been committed so far. */
+  addRevision(atMs: number, revision: number): void {
+    const second = Math.floor(atMs / 1000);
+    this.#revisionBySecond.set(second, revision);
     for (const recordedSecond of this.#revisionBySecond.keys()) {
       if (recordedSecond >= second - SECONDS_MAX) break;
       this.#revisionBySecond.delete(recordedSecond);

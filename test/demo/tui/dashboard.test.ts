@@ -1,6 +1,7 @@
 /** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
 import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
+import { describeRealCluster } from '../../../src/demo/tui/dashboard-state.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
@@ -122,7 +123,7 @@ describe('a frame', () => {
       );
       expect(realFrame).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
       for (const baseDelayMs of [0, 500]) {
-        const tcpSummary = { ...summary, time: undefined, transport: 'tcp', baseDelayMs } as const;
+        const tcpSummary = { ...summary, time: undefined, title: describeRealCluster('tcp', baseDelayMs), baseDelayMs };
         expect(drawScreen({ ...rest, nodes, summary: tcpSummary }, size)).toMatch(/quorum 2 +real.*TCP/);
       }
     }
@@ -340,7 +341,7 @@ test('the linearizability verdict is "unchecked" if the executor missed the star
   const lateExecutor = new Executor(cluster);
   const { verdict } = lateExecutor.summary;
   await lateExecutor.close();
-  expect([session.getState().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
+  expect([session.getState().summary.verdict.text, verdict]).toEqual(['✓ linearizable', 'unchecked']);
 });
 
 test('a dashboard session returns the same UI snapshot object while nothing changes', async () => {

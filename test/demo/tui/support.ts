@@ -7,6 +7,7 @@ import { countKeyspaceRows, Screen } from '../../../src/demo/tui/components/scre
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import type { Size } from '../../../src/demo/tui/layout.ts';
 import { DashboardSession } from '../../../src/demo/tui/session.ts';
+import { createStoreSource } from '../../../src/demo/tui/source.ts';
 import { FILLER } from '../../../src/demo/tui/text.ts';
 import type { DashboardState } from '../../../src/demo/tui/dashboard-state.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -22,7 +23,7 @@ export function drawScreen(dashboard: DashboardState, terminal: Size): string {
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
 export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory', leaseReads = false) {
   const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine, leaseReads });
-  const session = new DashboardSession(cluster, () => undefined);
+  const session = new DashboardSession(createStoreSource(cluster), () => undefined);
   session.subscribe(() => undefined);
   onTestFinished(async () => {
     await session.close();

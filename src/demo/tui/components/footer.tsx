@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
-import { type DashboardState, describeRefusal, type UiState } from '../dashboard-state.ts';
+import type { DashboardState, UiState } from '../dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
@@ -25,10 +25,11 @@ export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
 
 /** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
 export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
-  const { uiState, selectedNodeId, summary } = dashboard;
+  const { uiState, selectedNodeId, summary, controls } = dashboard;
   const { input, notice } = uiState;
   const { time } = summary;
   const gap = width >= 100 ? '    ' : '  ';
+  const navigationKeys = NAVIGATION_KEYS.filter(({ key }) => !controls.unavailableKeys.includes(key));
   const timeKeys = TIME_KEYS.map((hint) =>
     hint.key === ' ' ? { key: 'Space', label: time?.isRunning === true ? 'pause' : 'run  ' } : hint,
   );
@@ -43,7 +44,7 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
         </Span>
       </SpaceBetween>
       {time !== undefined && drawHints(timeKeys, gap)}
-      {input === undefined ? drawHints(NAVIGATION_KEYS, gap) : drawPrompt(input, width - 2)}
+      {input === undefined ? drawHints(navigationKeys, gap) : drawPrompt(input, controls.commandHint, width - 2)}
     </Box>
   );
 }
@@ -61,9 +62,9 @@ function drawHints(hints: readonly Hint[], gap: string): ReactNode {
   );
 }
 
-function drawPrompt({ kind, text }: NonNullable<UiState['input']>, width: number): ReactNode {
+function drawPrompt({ kind, text }: NonNullable<UiState['input']>, commandHint: string, width: number): ReactNode {
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
-  const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
+  const example = kind === 'command' ? commandHint : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
   let visibleText = makePrintable(text.slice(-width));
   while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{M}*/su, '');
@@ -78,8 +79,8 @@ function drawPrompt({ kind, text }: NonNullable<UiState['input']>, width: number
   );
 }
 
-/** Without a notice, its place shows the remedy for a refused node, for as long as the node is refused. */
-function wrapNotice({ uiState, nodes, summary }: DashboardState, width: number): readonly string[] {
-  const text = uiState.notice?.text ?? describeRefusal(nodes, summary.quorum);
+/** Without a notice, its place shows the cluster's alert. */
+function wrapNotice({ uiState, summary }: DashboardState, width: number): readonly string[] {
+  const text = uiState.notice?.text ?? summary.alert;
   return text === undefined ? [] : wrap(text, width - 2, 3);
 }

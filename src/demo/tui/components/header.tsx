@@ -1,7 +1,4 @@
-/**
- * The two lines at the top of the screen. They show the health of the cluster, and whether the history of requests is
- * linearizable.
- */
+/** The two lines at the top of the screen. They show the health of the cluster, and the verdict on its run so far. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { ClusterSummary } from '../dashboard-state.ts';
@@ -12,17 +9,13 @@ import { Sparkline } from './throughput.tsx';
 export const HEADER_ROWS = 2;
 
 const HEALTH_TONES = { HEALTHY: 'good', DEGRADED: 'warning', 'NO LEADER': 'bad' } as const;
-const VERDICT_LABELS = {
-  linearizable: <Span tone="good">✓ linearizable</Span>,
-  unchecked: <Span tone="warning">? partly checked</Span>,
-  violated: <Span tone="bad">× NOT linearizable</Span>,
-};
 
 /** The header. It shows throughput too if there is no room for the chart. */
 export function Header({ dashboard, width, hasChart }: FixedWidthProps & { readonly hasChart: boolean }): ReactNode {
   const { summary, nodes } = dashboard;
   const { health, leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
   const isWide = width >= 105;
+  const variant = isWide ? 'wide' : 'narrow';
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <SpaceBetween>
@@ -37,14 +30,14 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
           />
           {(isWide || time === undefined) && <Metric name="quorum" value={quorum} />}
         </Span>
-        {time === undefined ? <Muted>{describeRealCluster(summary, isWide)}</Muted> : <VirtualTime time={time} />}
+        {time === undefined ? <Muted>{summary.title[variant]}</Muted> : <VirtualTime time={time} />}
       </SpaceBetween>
       <SpaceBetween>
         <Box columnGap={1}>
           <Span bold>{acknowledgedCount}</Span>
           <Span>
-            <Muted>{isWide ? 'writes acknowledged ' : 'acked '} </Muted>
-            {VERDICT_LABELS[verdict]}{' '}
+            <Muted>{`${summary.countLabel[variant]}  `}</Muted>
+            <Span tone={verdict.tone}>{verdict.text}</Span>{' '}
           </Span>
           {!hasChart && <Sparkline dashboard={dashboard} width={isWide ? 16 : 6} />}
         </Box>
@@ -73,11 +66,4 @@ function VirtualTime({ time }: { readonly time: NonNullable<ClusterSummary['time
       <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? speedText : isPast ? 'rewound' : 'paused'}</Span>
     </Box>
   );
-}
-
-function describeRealCluster({ baseDelayMs = 0, transport }: ClusterSummary, isWide: boolean): string {
-  const isTcp = transport === 'tcp';
-  if (!isWide) return `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${isTcp ? ', TCP' : ''}`;
-  const transportName = isTcp ? 'TCP' : 'MessageChannel';
-  return `real cluster · ${baseDelayMs > 0 ? `${transportName}, ${baseDelayMs} ms delay` : `threads over ${transportName}`}`;
 }

@@ -1,12 +1,10 @@
 /** The menu and the help, which cover the panels while they are open. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { HOTKEYS, MENU } from '../actions.ts';
+import { type HelpRow, HOTKEYS, MENU } from '../actions.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import { alignLeft } from '../text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
-
-type HelpRow = readonly [syntax: string, meaning: string];
 
 /** The menu lists the faults and membership changes that have no hotkey. */
 export function Menu({ dashboard, ...size }: FixedSizeProps): ReactNode {
@@ -33,30 +31,14 @@ const KEY_HELP: readonly HelpRow[] = [
   ['m', 'menu of faults and members'],
 ];
 
-const COMMAND_HELP: readonly HelpRow[] = [
-  ['set x 1', 'write a key'],
-  ['get x, del x', 'read, delete key'],
-  ['get x via n2', 'ask one node'],
-  ['cas x 1 2', 'compare and set'],
-  ['partition n1 | n2', 'split the nodes'],
-  ['cut n1>n2', 'cut one link'],
-  ['slow n1>n2 40ms', 'delay one link'],
-  ['lossy n1>n2 50%', 'drop messages'],
-  ['disk n1 slow', 'slow/full/failing'],
-  ['add learner', 'add a non-voter'],
-  ['promote n6', 'let it vote'],
-  ['wipe n1', 'erase its disk'],
-  ['replace n1', 'swap in new node'],
-  ['reset', 'clear keys, faults'],
-];
-
 /** The help page lists the hotkeys and examples of commands. */
-export function Help({ width, height }: FixedSizeProps): ReactNode {
+export function Help({ dashboard: { controls }, width, height }: FixedSizeProps): ReactNode {
+  const keyHelp = KEY_HELP.filter(([key]) => !controls.unavailableKeys.includes(key));
   return (
     <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" width={width} height={height}>
       <Box>
-        {drawColumn('Keys', KEY_HELP, height)}
-        {drawColumn('Commands, after :', COMMAND_HELP, height)}
+        {drawColumn('Keys', keyHelp, height)}
+        {drawColumn('Commands, after :', controls.commandHelp, height)}
       </Box>
     </Panel>
   );

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterOptions } from '../../../../src/cluster/api.ts';
 import { Cluster } from '../../../../src/cluster/cluster.ts';
 import { DashboardSession } from '../../../../src/demo/tui/session.ts';
+import { createStoreSource } from '../../../../src/demo/tui/source.ts';
 import { findFreePorts } from '../../../support/ports.ts';
 import { drawScreen, LARGE_TERMINAL } from '../support.ts';
 import { compareFrame, findLeader, type Past, type Subject } from './comparison.ts';
@@ -64,7 +65,7 @@ export class Episode implements Past {
     this.#options = options;
     this.#counters = counters;
     this.#sources = new Sources(cluster, options.engine);
-    this.#session = new ObservedSession(cluster, () => undefined);
+    this.#session = new ObservedSession(createStoreSource(cluster), () => undefined);
     this.#session.onCommand = (command) => {
       this.#actions.push(`    runs: ${command}`);
       if (command.startsWith('wipe ') && this.screen.header.quorum === 1) this.#rules.noteWipedLastMember();

@@ -89,7 +89,7 @@ export class FrameRules {
     }
     check(header.upCount <= header.memberCount, 'more members are up than there are');
     check(header.health !== 'HEALTHY' || header.upCount >= header.quorum, 'HEALTHY without a majority');
-    check(summary.verdict !== 'violated' || this.#hasLostData, 'the history is said not to be linearizable');
+    check(summary.verdict.tone !== 'bad' || this.#hasLostData, 'the history is said not to be linearizable');
     check(
       nodes.some(({ id }) => id === selectedNodeId),
       'the selected node is not shown',
