@@ -24,8 +24,8 @@ const threads = await bundle(
   ['piscina'],
 );
 
-// The lab's worker has a bundle of its own, so that it does not split the chunks that every node loads.
-await bundle('dist/threads', ['workers/lab.ts'], ['sucrase']);
+// The lab's workers have a bundle of their own, so that they do not split the chunks that every node loads.
+await bundle('dist/threads', ['workers/lab.ts', 'workers/lab-node.ts'], ['sucrase'], 'lab-[name].js');
 
 // The entry points that package.json exports.
 const entryPoints = await bundle(

@@ -15,15 +15,19 @@ import {
 import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, StudentProgram, EventResult } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
-import { Sources } from './sources.ts';
+import { Sources, type SourceSnapshot } from './sources.ts';
 import { type StudentNode, StateReader } from './state-reader.ts';
 
 const FIELDS_MAX = 30;
 
 /** Lets a supervisor track the progress of code that it may have to terminate. */
-export interface LoadObserver {
+export interface LoadOptions {
+  /** The files to use instead of those on the disk. Files that it lacks are added to it. */
+  readonly snapshot?: SourceSnapshot;
+  /** Returns the factor by which the limits on calls, iterations and sizes are raised for the next event. The default is 1. */
+  getLimitFactor?(): number;
   /** Receives the path of each file of the solution, including imported files that are missing. */
-  onFile(path: string): void;
+  onFile?(path: string): void;
   /** Called at every loop iteration, except for the first few iterations of each event. */
   onIteration(loop: Location): void;
 }
@@ -38,8 +42,8 @@ interface Instance {
  * Loads the class that a TypeScript or JavaScript file exports by default. It does not throw: if the file cannot be loaded,
  * every `start` event ends with an error. The code runs in the caller's thread; `runLab` also limits its time and memory.
  */
-export function loadProgram(path: string, observer?: LoadObserver): StudentProgram {
-  return new LoadedProgram(path, observer);
+export function loadProgram(path: string, options?: LoadOptions): StudentProgram {
+  return new LoadedProgram(path, options);
 }
 
 class LoadedProgram implements StudentProgram {
@@ -48,20 +52,23 @@ class LoadedProgram implements StudentProgram {
   readonly #loopCounter: LoopCounter;
   readonly #instances: (Instance | undefined)[] = [];
   #stateReader: StateReader | undefined;
+  readonly #options: LoadOptions | undefined;
 
-  constructor(path: string, observer: LoadObserver | undefined) {
-    this.#loopCounter = new LoopCounter((loop) => observer?.onIteration(loop));
+  constructor(path: string, options: LoadOptions | undefined) {
+    this.#options = options;
+    this.#loopCounter = new LoopCounter((loop) => options?.onIteration(loop));
     const globals = {
       ...this.#sandbox.createGlobals(),
       __countIteration: (loop: number) => this.#countIteration(loop),
     };
-    this.#sources = new Sources(path, globals, this.#loopCounter, (file) => observer?.onFile(file));
+    this.#sources = new Sources(path, globals, this.#loopCounter, (file) => options?.onFile?.(file), options?.snapshot);
   }
 
   handle(node: number, event: NodeEvent, randomValue: number, instanceId = node): EventResult {
     const sandbox = this.#sandbox;
-    sandbox.beginEvent(randomValue);
-    this.#loopCounter.beginEvent();
+    const limitFactor = this.#options?.getLimitFactor?.() ?? 1;
+    sandbox.beginEvent(randomValue, limitFactor);
+    this.#loopCounter.beginEvent(limitFactor);
     if (event.kind === 'start') this.#instances[instanceId] = undefined;
     try {
       if (event.kind === 'start') this.#instances[instanceId] = this.#construct(node, event.peers, event.savedState);
@@ -69,7 +76,7 @@ class LoadedProgram implements StudentProgram {
       this.#dispatch(instance.studentNode, event);
       if (sandbox.firstError !== undefined) throw sandbox.firstError;
       this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
-      instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state);
+      instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state, limitFactor);
       return { kind: 'ok', effects: sandbox.effects, state: instance.state };
     } catch (thrown) {
       const error = this.#toCodeError(sandbox.firstError ?? thrown, this.#instances[instanceId]?.studentNode);

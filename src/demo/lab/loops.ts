@@ -36,6 +36,7 @@ export class LoopCounter {
    */
   readonly #recentIterationCounts = new Map<Loop, number>();
   #iterationCount = 0;
+  #iterationsMax = ITERATIONS_MAX;
   #endlessLoop: Loop | undefined;
 
   constructor(onIteration: (location: Location) => void) {
@@ -69,7 +70,8 @@ export class LoopCounter {
     return result + text.slice(copiedUpTo);
   }
 
-  beginEvent(): void {
+  beginEvent(limitFactor: number): void {
+    this.#iterationsMax = ITERATIONS_MAX * limitFactor;
     if (this.#recentIterationCounts.size > 0) this.#recentIterationCounts.clear();
     this.#iterationCount = 0;
   }
@@ -81,9 +83,9 @@ export class LoopCounter {
     this.#onIteration(loop.location);
     if (loop === this.#endlessLoop && this.#iterationCount >= KNOWN_ENDLESS_ITERATIONS_MAX)
       return createEndlessLoopError(loop);
-    if (this.#iterationCount < ITERATIONS_MAX / 2) return undefined;
+    if (this.#iterationCount < this.#iterationsMax / 2) return undefined;
     this.#recentIterationCounts.set(loop, (this.#recentIterationCounts.get(loop) ?? 0) + 1);
-    if (this.#iterationCount < ITERATIONS_MAX) return undefined;
+    if (this.#iterationCount < this.#iterationsMax) return undefined;
     // Identifies the endless loop. Its enclosing loops no longer iterate, and its nested loops iterate more often than it does.
     // Among the loops that are still iterating, it is therefore the one with the fewest iterations.
     const [endlessLoopEntry] = [...this.#recentIterationCounts]

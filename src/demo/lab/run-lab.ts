@@ -13,26 +13,26 @@ import { truncateAndSanitize } from './code-error.ts';
 import type { CodeError, LabResult } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
-const HEAP_MIB_MAX = 256;
+export const HEAP_MIB_MAX = 256;
 /**
  * The limit on all memory of the worker, including buffers. An array that grows without end hits this limit before it reaches
  * V8's maximum array length.
  */
 const MEMORY_BYTES_MAX = 512 << 20;
-const EVENT_SECONDS_MAX = 5;
+export const EVENT_SECONDS_MAX = 5;
 /**
  * The extra time for the first event, which includes starting the worker and compiling the code. That is slow on a busy machine.
  */
 const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
-const STDERR_CHARACTERS_MAX = 10_000;
+export const STDERR_CHARACTERS_MAX = 10_000;
 
-const OUT_OF_MEMORY_ERROR: CodeError = {
+export const OUT_OF_MEMORY_ERROR: CodeError = {
   kind: 'limit',
   message: 'The node runs out of memory.',
   remedy: 'Look for an array, a Map or a string that grows without end.',
 };
-const EVENT_TIMEOUT_ERROR: CodeError = {
+export const EVENT_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
   remedy: 'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
@@ -141,8 +141,8 @@ function startWorker(path: string, seed: number): ChildProcessByStdio<null, Read
   );
 }
 
-function explainExit(stderr: string): CodeError {
-  if (/out of memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
+export function explainExit(stderr: string): CodeError {
+  if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
   return {
     kind: 'exception',

@@ -55,8 +55,10 @@ export class Sandbox {
   #randomValue = 0;
   #randomCallCount = 0;
   #printCount = 0;
+  #limitFactor = 1;
 
-  beginEvent(randomValue: number): void {
+  beginEvent(randomValue: number, limitFactor: number): void {
+    this.#limitFactor = limitFactor;
     this.effects = [];
     this.firstError = undefined;
     this.#randomValue = randomValue;
@@ -162,8 +164,9 @@ export class Sandbox {
   }
 
   #record(effect: Effect): void {
-    if (this.effects.push(effect) <= CALLS_PER_EVENT_MAX) return;
-    const message = `The node calls io more than ${CALLS_PER_EVENT_MAX} times for one event.`;
+    const callsMax = CALLS_PER_EVENT_MAX * this.#limitFactor;
+    if (this.effects.push(effect) <= callsMax) return;
+    const message = `The node calls io more than ${callsMax} times for one event.`;
     this.fail(
       new CodeErrorException({
         kind: 'limit',
@@ -219,11 +222,11 @@ export class Sandbox {
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
     if (json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function')))
       JSON.stringify(value, checkMember);
-    if (json.length > JSON_CHARACTERS_MAX)
+    if (json.length > JSON_CHARACTERS_MAX * this.#limitFactor)
       this.fail(
         new CodeErrorException({
           kind: 'limit',
-          message: `${subject} is larger than 256 KiB.`,
+          message: `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`,
           remedy: 'Look for data that grows without end.',
         }),
       );

@@ -13,7 +13,7 @@ const TICKS_MAX = 1000;
 /** A step keeps only its last lines of output, at most this many, because a node may print at every tick. */
 const PRINTED_LINES_MAX = 25;
 
-const INITIAL_STATE: NodeState = {
+export const INITIAL_STATE: NodeState = {
   role: 'follower',
   currentTerm: 0,
   votedFor: null,

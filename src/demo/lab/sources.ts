@@ -26,6 +26,12 @@ const FILE_BYTES_MAX = 1 << 20;
 
 type ModuleFunction = (...values: unknown[]) => void;
 
+/** The texts of a solution's files, and the paths of their imports. What a snapshot contains is not read from the disk again. */
+export interface SourceSnapshot {
+  readonly textByPath: Map<string, string>;
+  readonly resolvedPaths: Map<string, string>;
+}
+
 /** The files of one solution. Each is read and compiled once, when it is first imported. */
 export class Sources {
   readonly #loopCounter: LoopCounter;
@@ -33,9 +39,9 @@ export class Sources {
   readonly #globals: Readonly<Record<string, unknown>>;
   readonly #globalProperties: PropertyDescriptorMap;
   readonly #onFile: (path: string) => void;
-  readonly #sourceTextByPath = new Map<string, string>();
+  readonly #sourceTextByPath: Map<string, string>;
   readonly #compiledModules = new Map<string, ModuleFunction>();
-  readonly #resolvedPaths = new Map<string, string>();
+  readonly #resolvedPaths: Map<string, string>;
   #hasModuleState = false;
   #exports: unknown;
 
@@ -48,7 +54,10 @@ export class Sources {
     globals: Readonly<Record<string, unknown>>,
     loopCounter: LoopCounter,
     onFile: (path: string) => void,
+    snapshot?: SourceSnapshot,
   ) {
+    this.#sourceTextByPath = snapshot?.textByPath ?? new Map();
+    this.#resolvedPaths = snapshot?.resolvedPaths ?? new Map();
     this.#loopCounter = loopCounter;
     this.#entryPath = resolve(entryPath);
     this.#globals = globals;
@@ -145,7 +154,7 @@ export class Sources {
 
   #compile(path: string): ModuleFunction {
     this.#onFile(path);
-    const text = readSource(path);
+    const text = this.#sourceTextByPath.get(path) ?? readSource(path);
     this.#sourceTextByPath.set(path, text);
     const locateOffset = (offset: number): Location => this.#locate(path, text.slice(0, offset).split('\n').length);
     try {

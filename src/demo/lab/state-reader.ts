@@ -53,7 +53,7 @@ export class StateReader {
   }
 
   /** @param previousState the node's last state, whose unchanged log entries are reused */
-  read(node: StudentNode, peers: readonly number[], previousState: NodeState | undefined): NodeState {
+  read(node: StudentNode, peers: readonly number[], previousState: NodeState | undefined, limitFactor = 1): NodeState {
     const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
     if (!isNatural(currentTerm))
       throw this.#createFieldError('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
@@ -71,7 +71,7 @@ export class StateReader {
       currentTerm,
       // Ids start at 1, so 0 and -1 also mean that the node has not voted.
       votedFor: vote > 0 ? vote : null,
-      log: this.#readLog(log, previousState?.log ?? []),
+      log: this.#readLog(log, previousState?.log ?? [], LOG_ENTRIES_MAX * limitFactor),
       commitIndex: Math.max(0, commitIndex + this.#indexOffset),
     };
     const matchIndexByPeer = this.#readMatchIndex(matchIndex, peers);
@@ -113,11 +113,11 @@ export class StateReader {
     }
   }
 
-  #readLog(log: unknown, previousLog: readonly Entry[]): readonly Entry[] {
+  #readLog(log: unknown, previousLog: readonly Entry[], entriesMax: number): readonly Entry[] {
     const remedy = 'Keep the log an array of { term, command } without gaps.';
     if (!Array.isArray(log)) throw this.#createFieldError('log', log, remedy);
-    if (log.length > LOG_ENTRIES_MAX) {
-      const message = `The log has grown to more than ${LOG_ENTRIES_MAX} entries.`;
+    if (log.length > entriesMax) {
+      const message = `The log has grown to more than ${entriesMax} entries.`;
       throw new CodeErrorException({
         kind: 'limit',
         message,
@@ -133,9 +133,11 @@ export class StateReader {
       const entry: unknown = log[i];
       if (!isObject(entry) || !isNatural(entry['term'])) throw this.#createFieldError(`log[${i}]`, entry, remedy);
       const oldEntry = previousLog[i - firstIndex];
-      if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === entry['command']) continue;
+      const command =
+        oldEntry && oldEntry.command === entry['command'] ? oldEntry.command : readCommand(entry['command']);
+      if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === command) continue;
       entries ??= previousLog.slice(0, i - firstIndex);
-      entries.push({ term: entry['term'], command: readCommand(entry['command']) });
+      entries.push({ term: entry['term'], command });
     }
     const length = Math.max(0, log.length - firstIndex);
     return entries ?? (length === previousLog.length ? previousLog : previousLog.slice(0, length));
