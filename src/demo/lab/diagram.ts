@@ -2,7 +2,7 @@
  * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step. In this
  * file, the position of a step is its index in `Failure.steps`.
  */
-import { unreachable } from '../../lib/assert.ts';
+import { at, unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts';
@@ -57,9 +57,11 @@ class Diagram {
     const adversaryStepCount = faultFreeStartPosition === -1 ? steps.length : faultFreeStartPosition;
     for (let position = 0; position < adversaryStepCount;) {
       const electionEnd = adversaryStepCount > FULL_RUN_STEPS_MAX ? this.#findElectionEnd(position) : undefined;
-      if (electionEnd === undefined) this.#addStep(position);
-      else this.#addElection(position, electionEnd);
-      position = (electionEnd ?? position) + 1;
+      const burstEnd = this.#findBurstEnd(position);
+      if (electionEnd !== undefined) this.#addElection(position, electionEnd);
+      else if (burstEnd === undefined) this.#addStep(position);
+      else this.#addBurst(position, burstEnd);
+      position = (electionEnd ?? burstEnd ?? position) + 1;
     }
     if (faultFreeStartPosition !== -1) this.#addFaultFreePhase(faultFreeStartPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
@@ -107,6 +109,23 @@ class Diagram {
       const changes = id === node ? allChanges.filter((change) => change.startsWith('log')) : allChanges;
       if (changes.length > 0) this.#addDetail(`→ n${id}: ${changes.join(', ')}`, 'change');
     }
+  }
+
+  /** Returns the position of the last of three or more commands to one node that begin at `first`, and can share a row. */
+  #findBurstEnd(first: number): number | undefined {
+    const { steps, cause } = this.#failure;
+    const isOrdinaryCommand = ({ node, input, atMs }: FailureStep, position: number): boolean =>
+      input.kind === 'command' && node === steps[first]?.node && atMs === undefined && position !== cause?.step;
+    const end = steps.findIndex((step, i) => i >= first && (i === steps.length - 1 || !isOrdinaryCommand(step, i)));
+    return end - first >= 3 ? end - 1 : undefined;
+  }
+
+  #addBurst(first: number, last: number): void {
+    const { node, state } = at(this.#failure.steps, last);
+    this.#addRow(`${first + 1}–${last + 1}`, this.#drawLanes(node), `clients send ${last + 1 - first} commands`);
+    const changes = listChanges(this.#findStateBefore(node, first), state);
+    if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
+    this.#addConsoleOutput(this.#failure.steps.slice(first, last + 1).flatMap(({ printed }) => printed));
   }
 
   /** The fault-free phase at the end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */

@@ -15,7 +15,7 @@ import type { Effect } from './protocol.ts';
 import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
 
-const CALLS_PER_EVENT_MAX = 500;
+const CALLS_PER_EVENT_MAX = 2000;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;

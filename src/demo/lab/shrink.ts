@@ -8,9 +8,8 @@ import type { StudentProgram, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
 import { type Action, type FaultFreePlan, type Message, LabSimulation } from './simulation.ts';
 
-/** The maximum number of replays for shrinking one run. A run with a fault-free phase takes far longer, so it gets fewer. */
-const REPLAYS_MAX = 4000;
-const FAULT_FREE_REPLAYS_MAX = 100;
+/** Shrinking one run replays about this many steps at most. A step counts once more for every ten entries in the longest log. */
+const REPLAYED_STEPS_MAX = 120_000;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
 
@@ -109,9 +108,11 @@ export function shrink(run: FailedRun): FailedRun {
       undefined,
     );
 
-  let remainingReplays = shortestRun.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
+  let remainingSteps = REPLAYED_STEPS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
-    if (remainingReplays-- > 0) tryRun(actions, shortestRun.faultFreePlan);
+    const { steps, longestLogLength } = shortestRun.simulation;
+    remainingSteps -= steps.length * (1 + longestLogLength / 10);
+    if (remainingSteps > 0) tryRun(actions, shortestRun.faultFreePlan);
   };
   for (let length = Infinity; shortestRun.actions.length < length;) {
     length = shortestRun.actions.length;

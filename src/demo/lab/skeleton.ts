@@ -16,7 +16,7 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 // * Every method call is synchronous. There is no async, await or Promise, and no loop can
 //   wait: a reply is a message of its own, which arrives in a later call of onMessage.
 // * Time comes only from io.setTimer, not from setTimeout or Date. Randomness comes from io.random.
-// * A node sends only to io.peers, never to itself. One call may use io at most 500 times.
+// * A node sends only to io.peers, never to itself. One call may use io at most 2000 times.
 // * Messages and saved state are copied as JSON, so they cannot hold a Map, a Set or a function.
 // * A message may be lost, late, reordered or repeated. Without faults, it arrives after 5 ms.
 //   Election timeouts of 150 to 300 ms and a heartbeat every 50 ms work well. Without faults, a majority

@@ -198,7 +198,7 @@ describe('error reporting', () => {
     ['for (let i = 0; i < 1; ) {\n for (const peer of this.io.peers) console.log(peer); }', /loop does not end/],
     ['const s = new Set([0]); s.forEach((n) => s.add(n + 1));', /again and again/],
     ['this.onTimer();', /calls itself/],
-    ['for (;;) this.io.send(2, {});', /more than 500/],
+    ['for (;;) this.io.send(2, {});', /more than 2000/],
   ])('points to the line of the statement %s', (body, message) => {
     const error = readError(createNodeSource(body));
     expect(error).toMatchObject({ message: expect.stringMatching(message), remedy: expect.any(String) });
