@@ -48,7 +48,7 @@ export function isSameEntry(a: Entry | undefined, b: Entry | undefined): boolean
 
 /** Returns the length of the common prefix of two logs. */
 export function countCommonEntries(a: readonly Entry[], b: readonly Entry[]): number {
-  let count = 0;
+  let count = a === b ? a.length : 0;
   while (isSameEntry(a[count], b[count])) count += 1;
   return count;
 }
@@ -63,16 +63,29 @@ interface CheckedNode {
   readonly state: NodeState;
 }
 
-/** Remembers what the nodes of one run have done, because most properties also refer to earlier states. */
+/** An entry and its predecessors, as the first log had them. `holders` lists all nodes that ever had the entry, in order. */
+interface EntryHistory {
+  readonly entry: Entry;
+  readonly previous: EntryHistory | undefined;
+  readonly holders: number[];
+}
+
+/** Formats the log that ends with an entry. Of a long log, only the last `count` entries are shown. */
+function formatLogEnd({ entry, previous }: Omit<EntryHistory, 'holders'>, count = 12): string {
+  return count === 0 ? '…' : `${previous ? `${formatLogEnd(previous, count - 1)} ` : ''}${formatEntry(entry)}`;
+}
+
+/**
+ * Remembers what the nodes of one run have done, because most properties also refer to earlier states. It must see every step,
+ * because it checks only the entries that a step can have affected.
+ */
 export class SafetyChecker {
   /** The committed log. Each entry is stored with the node that first committed it, and that node's term at the time. */
   readonly committed: { readonly entry: Entry; readonly committedBy: number; readonly term: number }[] = [];
   readonly #leaderByTerm = new Map<number, number>();
-  /**
-   * For each pair of index and term, this map stores the first log that contained such an entry. `holders` lists all nodes that
-   * ever had the entry, in the order in which they received it.
-   */
-  readonly #entryHistory = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
+  readonly #committedCommands: string[] = [];
+  /** The key is the index and the term of an entry. */
+  readonly #entryHistory = new Map<string, EntryHistory>();
   readonly #nodes: readonly CheckedNode[];
   readonly #stage: Stage;
 
@@ -96,8 +109,12 @@ export class SafetyChecker {
     this.#checkLogMatching(node, unchangedEntryCount);
     if (this.#stage >= 2 && state.role === 'leader') this.#checkMatchIndex(node);
     if (this.#stage >= 3) {
-      this.#checkCommitIndex(node);
-      this.#checkCommittedEntries();
+      const isNewLeader =
+        state.role === 'leader' &&
+        (previousState?.role !== 'leader' || previousState.currentTerm !== state.currentTerm);
+      const unaffectedCount = isNewLeader ? 0 : Math.min(unchangedEntryCount, this.committed.length);
+      this.#checkCommitIndex(node, Math.min(unchangedEntryCount, previousState?.commitIndex ?? 0));
+      this.#checkCommittedEntries(unaffectedCount);
     }
   }
 
@@ -106,7 +123,7 @@ export class SafetyChecker {
    */
   checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
-    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[appliedCount]?.entry.command;
+    const expectedCommand = this.#committedCommands[appliedCount];
     if (command === expectedCommand) return;
     const reason = expectedCommand === undefined ? 'no further command is committed' : `${expectedCommand} is next`;
     throw new Violation('Apply in order', `n${id} applies ${command}, but ${reason}.`, [id]);
@@ -136,13 +153,13 @@ export class SafetyChecker {
 
   #checkLogMatching({ id, state: { log } }: CheckedNode, unchangedEntryCount: number): void {
     for (let index = unchangedEntryCount + 1; index <= log.length; index++) {
-      const { term } = at(log, index - 1);
-      const history = this.#entryHistory.get(`${index} ${term}`) ?? { log, holders: [id] };
-      if (countCommonEntries(history.log, log) < index) {
+      const entry = at(log, index - 1);
+      const { term } = entry;
+      const previous = this.#entryHistory.get(`${index - 1} ${log[index - 2]?.term}`);
+      const history = this.#entryHistory.get(`${index} ${term}`) ?? { entry, previous, holders: [id] };
+      if (!isSameEntry(history.entry, entry) || history.previous !== previous) {
         const firstHolder = at(history.holders, 0);
-        const [firstHolderLog, ownLog] = [history.log, log].map((each) =>
-          each.slice(0, index).map(formatEntry).join(' '),
-        );
+        const [firstHolderLog, ownLog] = [history, { entry, previous }].map((end) => formatLogEnd(end));
         const text = `Entry ${index} is of term ${term} in both logs, but n${firstHolder} had [${firstHolderLog}] and n${id} has [${ownLog}].`;
         throw new Violation('Log Matching', text, [firstHolder, id], { index });
       }
@@ -162,13 +179,14 @@ export class SafetyChecker {
   }
 
   /** This check allows commitIndex to decrease, because a literal implementation of Figure 2 can lower it. */
-  #checkCommitIndex({ id, state: { log, commitIndex, currentTerm } }: CheckedNode): void {
+  #checkCommitIndex({ id, state: { log, commitIndex, currentTerm } }: CheckedNode, checkedCount: number): void {
     if (commitIndex > log.length) {
       const text = `n${id} has commitIndex ${commitIndex}, but its log ends at index ${log.length}.`;
       throw new Violation('Committed is stored', text, [id], { index: log.length + 1 });
     }
-    for (let index = 1; index <= commitIndex; index++) {
+    for (let index = checkedCount + 1; index <= commitIndex; index++) {
       const entry = at(log, index - 1);
+      if (index > this.committed.length && entry.command !== null) this.#committedCommands.push(entry.command);
       const firstCommit = (this.committed[index - 1] ??= { entry, committedBy: id, term: currentTerm });
       if (isSameEntry(firstCommit.entry, entry)) continue;
       const text = `At index ${index}, n${firstCommit.committedBy} has committed ${formatEntry(firstCommit.entry)} and n${id} ${formatEntry(entry)}.`;
@@ -176,8 +194,9 @@ export class SafetyChecker {
     }
   }
 
-  #checkCommittedEntries(): void {
-    for (const [position, { entry, committedBy, term }] of this.committed.entries()) {
+  #checkCommittedEntries(checkedCount: number): void {
+    for (let position = checkedCount; position < this.committed.length; position++) {
+      const { entry, committedBy, term } = at(this.committed, position);
       const index = position + 1;
       let copyCount = 0;
       for (const { id, state } of this.#nodes) {

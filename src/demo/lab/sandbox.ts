@@ -55,6 +55,7 @@ export class Sandbox {
   #randomValue = 0;
   #randomCallCount = 0;
   #printCount = 0;
+  #callCount = 0;
   #limitFactor = 1;
 
   beginEvent(randomValue: number, limitFactor: number): void {
@@ -64,6 +65,7 @@ export class Sandbox {
     this.#randomValue = randomValue;
     this.#randomCallCount = 0;
     this.#printCount = 0;
+    this.#callCount = 0;
   }
 
   /** Ends the current event with an error. */
@@ -165,7 +167,10 @@ export class Sandbox {
 
   #record(effect: Effect): void {
     const callsMax = CALLS_PER_EVENT_MAX * this.#limitFactor;
-    if (this.effects.push(effect) <= callsMax) return;
+    // A node may persist its whole log once for each entry of a long message. Only the last copy can matter.
+    if (effect.kind === 'persist' && this.effects.at(-1)?.kind === 'persist') this.effects.pop();
+    this.effects.push(effect);
+    if (++this.#callCount <= callsMax) return;
     const message = `The node calls io more than ${callsMax} times for one event.`;
     this.fail(
       new CodeErrorException({

@@ -21,6 +21,7 @@ import { CELL, QUEUED_KIB_MAX } from './thread.ts';
 /** The delay that the skeleton promises. */
 const LINK_DELAY_MS = 5;
 const TICK_MS = 100;
+const BUSY_MS_PER_ENTRY = 3;
 /** The limit on all memory of the process. It stops a single step that fills one buffer after another. */
 const MEMORY_BYTES_MAX = 1536 * 2 ** 20;
 /** Further events of a tick are left out, except for a violation. Printed lines may use only half of this number. */
@@ -86,7 +87,6 @@ export class Supervisor {
     this.#setLinks([]);
     this.#start(at(this.#nodes, 0));
     setInterval(() => this.#tick(), TICK_MS);
-    process.on('message', (input: SupervisorInput) => this.#receive(input));
     process.on('disconnect', () => {
       // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
       rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
@@ -161,6 +161,8 @@ export class Supervisor {
       if ('slowLoop' in output) return void (node.slowLoop = output.slowLoop);
       if ('snapshot' in output) {
         this.#snapshot = output.snapshot;
+        // Node.js has queued the inputs that arrived before this moment.
+        process.on('message', (input: SupervisorInput) => this.#receive(input));
         return this.#nodes.forEach((each) => this.#start(each));
       }
       node.busyTickCount = 0;
@@ -256,9 +258,11 @@ export class Supervisor {
 
   /** The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not count. */
   #tick(): void {
+    // A correct step may take longer when the log is long.
+    const busyMsMax = 1000 * EVENT_SECONDS_MAX + BUSY_MS_PER_ENTRY * this.#entryCount;
     for (const node of this.#nodes) {
       const isBusy = node.worker !== undefined && Atomics.load(node.cells, CELL.isBusy) === 1;
-      if (isBusy && ++node.busyTickCount * TICK_MS > 1000 * EVENT_SECONDS_MAX) this.#fail(node, EVENT_TIMEOUT_ERROR);
+      if (isBusy && ++node.busyTickCount * TICK_MS > busyMsMax) this.#fail(node, EVENT_TIMEOUT_ERROR);
     }
     const slowNode = this.#nodes.find(({ slowLoop }) => slowLoop !== undefined);
     if (process.memoryUsage.rss() > MEMORY_BYTES_MAX) this.#fail(slowNode, OUT_OF_MEMORY_ERROR);

@@ -23,8 +23,8 @@ export const QUEUED_KIB_MAX = 1000;
 const UNCHECKED_STEPS_MAX = 100;
 /** The limits on one event are meant for short logs. They grow by their original size with every so many entries. */
 const ENTRIES_PER_LIMIT = 25;
-/** A node may send at this rate for ever. It may exceed the rate by a burst, and by more for each entry that a peer may lack. */
-const SENDS_MAX = { perMs: 2, burst: 10_000, perEntry: 50 };
+/** A node may send at this rate for ever, and exceed the rate by a burst. */
+const SENDS_MAX = { perMs: 2, burst: 10_000 };
 const SLOW_STEP_MS = 20;
 const TIMER_DELAY_MS_MAX = 2 ** 31 - 1;
 
@@ -136,7 +136,8 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
   function send(to: number, json: string): void {
     const nowMs = performance.now();
     sentUntilMs = Math.max(sentUntilMs, nowMs) + 1 / SENDS_MAX.perMs;
-    const burstMax = SENDS_MAX.burst + SENDS_MAX.perEntry * Atomics.load(cells, CELL.entryCount);
+    // While a follower catches up entry by entry, each heartbeat may start another series of requests.
+    const burstMax = SENDS_MAX.burst + Atomics.load(cells, CELL.entryCount) ** 2;
     if ((sentUntilMs - nowMs) * SENDS_MAX.perMs > burstMax) fail(STORM_ERROR);
     const delayMs = links.sampleDelayMs(id, to, random);
     const channel = channels.get(to);
