@@ -6,20 +6,23 @@ import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/demo/lab/protocol.ts';
 import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
 import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
+import { commitCommands, runRandomFaults, withCluster } from '../demo/lab/live/runs.ts';
 import { createMutants } from '../demo/lab/mutants.ts';
 import { SHAPES, SHAPE_BUGS } from '../demo/lab/shapes.ts';
 import { SURVIVORS } from '../demo/lab/survivors.ts';
 import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../demo/lab/verdicts.ts';
 
-const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [shapes] [options]
+const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [shapes] [live] [hour] [options]
 
-Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All four parts together take about an hour.
+Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All parts together take about an hour.
 Exit code 1 when a line begins with WRONG.
 
   bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s
   solutions       each correct solution must pass every run
   mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
   shapes          every seed must find each mistake in each shape of node, and the correct shapes must pass without a note
+  live            in "lab run", the correct nodes must raise no alarm under random faults, and wrong nodes must be caught
+  hour            "lab run" must survive the commands, heartbeats and restarts of an hour, in a few minutes
 
   --only PATTERN  only the implementations whose names match this regular expression
   --seeds N       seeds for each bug (default 5); each correct shape gets four times as many
@@ -34,6 +37,18 @@ Examples:
 const MEDIAN_CPU_MAX_MS = 5000;
 /** A false alarm is rarer than a miss, so a correct shape is checked with this many times as many seeds as a bug. */
 const SHAPE_SEEDS_FACTOR = 4;
+
+/** Random faults in real time rarely produce two candidates at once, so the first of these nodes has nearly equal timeouts. */
+const LIVE_BUGS: readonly Fixture[] = [
+  {
+    name: 'votes twice',
+    edits: [
+      ['&& isFree ', ''],
+      ['150 + 150 *', '150 + 30 *'],
+    ],
+  },
+  { name: 'no persistence', edits: [['Object.assign(this, saved);', '']] },
+];
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -128,11 +143,49 @@ async function measureShapes(): Promise<void> {
   }
 }
 
+async function measureLive(): Promise<void> {
+  const correctNodes = new Map([...SOLUTIONS, ...SHAPES].map((fixture) => [fixture.file ?? fixture.name, fixture]));
+  const seed = Number(values['first-seed']);
+  for (const fixture of [...correctNodes.values(), ...LIVE_BUGS].filter(isChosen)) {
+    const isWrong = LIVE_BUGS.includes(fixture);
+    await withCluster(fixture, async (cluster) => {
+      const error = await runRandomFaults(cluster, seed, isWrong ? 2000 : 30).then(() => '', String);
+      const { stepCount, committedCount, violation } = cluster.view;
+      const counts = `${stepCount} steps, ${committedCount} commands`;
+      printRow(isWrong ? violation !== undefined : error === '', fixture.name, counts, error);
+    });
+  }
+}
+
+/** The dashboard writes two commands per second, and a usual leader sends 20 heartbeats. One node restarts each minute. */
+async function measureHour(): Promise<void> {
+  const fixture: Fixture = { name: 'reference', edits: [["'heartbeat', 50", "'heartbeat', 2"]] };
+  await withCluster(fixture, async (cluster) => {
+    for (let minute = 1; minute <= 60; minute++) {
+      const startMs = performance.now();
+      const id = 1 + (minute % 5);
+      cluster.act('crash', id);
+      await commitCommands(cluster, 120 * minute - 100, 8);
+      cluster.act('restart', id);
+      await commitCommands(cluster, 120 * minute, 8);
+      // Each heartbeat is one step of the leader, and two steps for each follower.
+      await cluster.waitUntil(({ stepCount }) => stepCount >= minute * 60 * 20 * 9);
+      const { stepCount, committedCount } = cluster.view;
+      const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
+      if (minute % 5 === 0)
+        printRow(true, `minute ${minute}`, `${stepCount} steps, ${committedCount} commands`, `${seconds} s`);
+    }
+    await cluster.recover();
+  });
+}
+
 const PARTS = new Map([
   ['bugs', measureBugs],
   ['solutions', measureSolutions],
   ['mutants', measureMutants],
   ['shapes', measureShapes],
+  ['live', measureLive],
+  ['hour', measureHour],
 ]);
 
 if (values.help) process.stdout.write(HELP);

@@ -50,13 +50,13 @@ class LiveNode {
   }
 
   toView(): LiveNodeView {
-    const { id, worker, values, appliedCount } = this;
+    const { id, values, appliedCount } = this;
+    // Until its first step, a restarted node must not count as the leader that it may have been.
+    const worker = this.checkedCount > this.earlierStepCount ? this.worker : undefined;
     const { log, ...fields } = this.state;
     const status = worker === undefined ? 'crashed' : this.cells[CELL.isFrozen] === 1 ? 'frozen' : 'running';
     const terms = [];
     for (const [i, { term }] of log.entries()) if (term !== log[i - 1]?.term) terms.push({ index: i + 1, term });
-    // Until its first step, a restarted node must not count as the leader that it may have been.
-    if (worker !== undefined && this.checkedCount <= this.earlierStepCount) fields.role = 'follower';
     return { ...fields, id, status, threadId: worker?.threadId, lastIndex: log.length, terms, values, appliedCount };
   }
 }

@@ -1,0 +1,107 @@
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { type Edit, readSource } from '../fixtures.ts';
+import { createNodeSource, writeFiles } from '../student-files.ts';
+import { runRandomFaults, WatchedCluster } from './runs.ts';
+
+function startCluster(path: string): WatchedCluster {
+  const cluster = new WatchedCluster(path);
+  onTestFinished(() => cluster.close());
+  return cluster;
+}
+
+function writeReference(...edits: readonly Edit[]): string {
+  return writeFiles(readSource({ name: 'reference', edits }));
+}
+
+describe('a live cluster', () => {
+  it('raises no alarm on a correct node, restarts it from the first version of its files, and leaves no directory', async () => {
+    const path = writeFiles({ 'main.ts': "export { default } from './raft';", 'raft.ts': readSource({ name: '' }) });
+    const temporaryFolder = dirname(path);
+    vi.stubEnv('TMPDIR', temporaryFolder);
+    const cluster = startCluster(path);
+    vi.unstubAllEnvs();
+    await cluster.started;
+    writeFileSync(path, 'no longer a program');
+    rmSync(join(temporaryFolder, 'raft.ts'));
+    const nodeFolders = readdirSync(temporaryFolder, { recursive: true, encoding: 'utf8' });
+    expect(nodeFolders.filter((name) => /n\d$/.test(name))).toHaveLength(5);
+    cluster.act('restart', 1);
+    await runRandomFaults(cluster, 1, 8);
+    await cluster.close();
+    expect(await cluster.ended).toBeUndefined();
+    expect(readdirSync(temporaryFolder)).toEqual(['main.ts']);
+  });
+
+  it('lets a node persist, send and apply a log that is beyond all limits of the search', async () => {
+    // Every command raises the limits. To save time, the last one adds all entries at once. Only n1 campaigns.
+    const cluster = startCluster(
+      writeReference(
+        ['150 + 150 * this.io.random()', 'this.io.id === 1 ? 1000 : 1e9'],
+        ["'heartbeat', 50", "'heartbeat', 300"],
+        [
+          'this.log.push({ term: this.currentTerm, command });',
+          `if (command !== 'last') return;
+          for (let i = 0; i < 12_000; i++) this.log.push({ term: this.currentTerm, command });
+          for (let i = 0; i < 200_000; i++);`,
+        ],
+      ),
+    );
+    await cluster.waitUntil(({ leader }) => leader === 1);
+    cluster.write(900);
+    cluster.submit('last', 1);
+    await cluster.waitUntil(({ nodes }) => nodes[1]?.appliedCount === 12_000);
+    const threadId = cluster.view.nodes[1]?.threadId ?? 0;
+    cluster.act('restart', 2);
+    await cluster.waitUntil(({ nodes: [, node] }) => (node?.threadId ?? 0) > threadId && node?.appliedCount === 12_000);
+    expect(cluster.view.violation).toBeUndefined();
+  });
+
+  it('says what a node without persistence forgets, and reports only the first violation', async () => {
+    // Only n1 campaigns in its first life, and only n2 after a restart. Both ask again and again for votes in term 1.
+    const cluster = startCluster(
+      writeReference(
+        ['Object.assign(this, saved);', 'this.campaigner = saved === undefined ? 1 : 2;'],
+        ['150 + 150 * this.io.random()', 'this.io.id === this.campaigner ? 150 : 1e9'],
+        ['this.currentTerm += 1;', 'this.currentTerm = 1;'],
+        ['this.resetTimer(); if (this.log', "this.io.clearTimer('election'); if (this.log"],
+      ),
+    );
+    await cluster.waitUntil(({ leader, nodes }) => leader === 1 && nodes.every(({ currentTerm }) => currentTerm === 1));
+    cluster.network.partition([[2, 3, 4]]);
+    for (const id of [3, 4]) cluster.act('restart', id);
+    await cluster.waitUntil(({ nodes }) => nodes.filter(({ currentTerm }) => currentTerm === 0).length === 2);
+    expect(cluster.events.findLast(({ node }) => node === 3)?.text).toMatch(/^forgot term 1/);
+    expect(cluster.view.violation).toBeUndefined();
+    cluster.act('restart', 2);
+    await cluster.waitUntil(({ violation }) => violation !== undefined);
+    expect(cluster.view.violation?.text).toMatch(/^n1 and n2 were both elected in term 1\. Earlier, n2 forgot term 1/);
+    const { stepCount } = cluster.view;
+    await expect.poll(() => cluster.view.stepCount, { timeout: 60_000 }).toBeGreaterThan(stepCount + 20);
+    expect(cluster.events.filter(({ tone }) => tone === 'bad')).toHaveLength(1);
+  });
+
+  it.each([
+    ['an exception', 'null.term;', /^TypeError/, 7],
+    ['an endless loop', 'while (true) {}', /loop does not end/, 7],
+    ['a syntax error', 'let let;', /./, 7],
+    ['one huge allocation', 'if (this.io.id === 1) this.x = new Array(1e8).fill(0.5);', /out of memory/, undefined],
+    [
+      'a leak of buffers',
+      "(this.x ??= []).push(Buffer.alloc(1e8)); this.io.setTimer('t', 1);",
+      /out of memory/,
+      undefined,
+    ],
+    [
+      'a storm',
+      "for (let i = 0; i < 400; i++) this.io.send(this.io.peers[0], {}); this.io.setTimer('t', 1);",
+      /floods/,
+      undefined,
+    ],
+  ])('ends with the reason for %s', async (_, body, message, line) => {
+    const failure = await startCluster(writeFiles(createNodeSource(body))).ended;
+    expect(failure?.error.message).toMatch(message);
+    expect(failure?.error.location?.line).toBe(line);
+  });
+});
