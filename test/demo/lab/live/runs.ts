@@ -1,7 +1,7 @@
 /** Drives live clusters of the lab, for its tests and for `npm run tool -- lab live hour`. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LiveCluster } from '../../../../src/demo/lab/live/cluster.ts';
-import { type LiveEvent, type LiveView, NODE_IDS } from '../../../../src/demo/lab/live/protocol.ts';
+import { type LiveEvent, type LiveView, NODE_IDS, type NodeAction } from '../../../../src/demo/lab/live/protocol.ts';
 import { at } from '../../../../src/lib/assert.ts';
 import { Random } from '../../../../src/lib/random.ts';
 import { type Fixture, withFixture } from '../fixtures.ts';
@@ -11,6 +11,7 @@ export class WatchedCluster extends LiveCluster {
   readonly events: readonly LiveEvent[];
   #endText: string | undefined;
   #commandCount = 0;
+  readonly #crashedIds = new Set<number>();
 
   constructor(path: string) {
     const events: LiveEvent[] = [];
@@ -30,6 +31,18 @@ export class WatchedCluster extends LiveCluster {
     if (this.#endText !== undefined) throw new Error(this.#endText);
   }
 
+  override act(action: NodeAction, node: number): void {
+    if (action === 'crash') this.#crashedIds.add(node);
+    if (action === 'restart') this.#crashedIds.delete(node);
+    super.act(action, node);
+  }
+
+  /** Ends all faults. */
+  repair(): void {
+    this.network.heal();
+    for (const id of NODE_IDS) this.act(this.#crashedIds.has(id) ? 'restart' : 'thaw', id);
+  }
+
   /** Hands new commands to the leader, if there is one. */
   write(count = 1): void {
     for (let i = 0; i < count && this.view.leader !== 0; i++)
@@ -38,7 +51,7 @@ export class WatchedCluster extends LiveCluster {
 
   /** Ends all faults, and waits until all nodes have applied a new command. */
   async recover(): Promise<void> {
-    this.network.heal();
+    this.repair();
     const stepCount = this.view.stepCount;
     const isRecovered = ({ nodes }: LiveView): boolean =>
       nodes.every(({ status, values }) => status === 'running' && values.get('recovered') === `${stepCount}`);
@@ -46,8 +59,6 @@ export class WatchedCluster extends LiveCluster {
     await this.waitUntil(isRecovered, () => {
       if (seenView === this.view) return;
       seenView = this.view;
-      for (const { id, status } of seenView.nodes)
-        if (status !== 'running') this.act(status === 'frozen' ? 'thaw' : 'restart', id);
       const leader = seenView.nodes[seenView.leader - 1];
       const hasOwnTerm = leader?.terms.at(-1)?.term === leader?.currentTerm;
       if (leader !== undefined && !(hasOwnTerm && leader.values.get('recovered') === `${stepCount}`))
@@ -77,10 +88,7 @@ export async function runRandomFaults(cluster: WatchedCluster, seed: number, act
       .toSorted((a, b) => a.rank - b.rank)
       .map(({ id }) => id);
     const target = (random.chance(0.5) && cluster.view.leader) || at(ids, 0);
-    const repair = (): void => {
-      network.heal();
-      for (const { id, status } of cluster.view.nodes) cluster.act(status === 'crashed' ? 'restart' : 'thaw', id);
-    };
+    const repair = (): void => cluster.repair();
     const actions = [
       () => cluster.act('crash', target),
       () => cluster.act('restart', target),
@@ -99,7 +107,7 @@ export async function runRandomFaults(cluster: WatchedCluster, seed: number, act
     );
   }
   await cluster.recover();
-  await cluster.waitUntil(({ violation }) => violation === undefined);
+  if (cluster.view.violation !== undefined) throw new Error(cluster.view.violation.text);
 }
 
 /** Writes, as fast as the cluster commits, until it has committed `commandCount` commands. */
