@@ -20,9 +20,9 @@ const PROBABILITIES = [0, 0.1, 0.3, 0.6];
 const MESSAGES_PER_EXCHANGE_MAX = 30;
 const MESSAGES_PER_ENTRY = 4;
 /** Some mistakes do no harm in a short log. In this share of the runs, clients therefore send bursts of commands. */
-const LONG_RUN_PROBABILITY = 0.1;
+const LONG_RUN_PROBABILITY = 0.2;
 /** Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost less. */
-const BURST_SIZES = [8, 12, 12, 12, 24, 24, 40, 90];
+const BURST_SIZES = [8, 12, 12, 24, 24, 48, 48, 96];
 const LOG_ENTRIES_MAX = 100;
 /** A leader that checks its quorum is assumed to step down after at most this many heartbeats without a response. */
 const UNANSWERED_HEARTBEATS_MAX = 24;
@@ -160,6 +160,11 @@ export class Adversary {
         leader,
         this.#chooseRandomly(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
       );
+    }
+    if (this.#burstSize > 0) {
+      // Followers that are far behind now meet a high commitIndex. The next leader finds a conflict after a long common prefix.
+      if (!lacksMajority && random.chance(0.5)) this.#replicate(leader, peers);
+      if (random.chance(0.5)) this.#sendCommands(leader, 1);
     }
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(random.pick(nodes));
     if (random.chance(this.#probabilities.restart))

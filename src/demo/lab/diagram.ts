@@ -2,13 +2,15 @@
  * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step. In this
  * file, the position of a step is its index in `Failure.steps`.
  */
-import { at, unreachable } from '../../lib/assert.ts';
+import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
 const FULL_RUN_STEPS_MAX = 12;
+/** In a run of more steps than this, routine replication is summarized. */
+const DETAILED_RUN_STEPS_MAX = 50;
 /**
  * Limits an excerpt of a long run. Until the excerpt has this many steps, it includes every step that is not idle. After that it
  * includes only steps that change a node's state. It ends after this many state changes.
@@ -57,11 +59,11 @@ class Diagram {
     const adversaryStepCount = faultFreeStartPosition === -1 ? steps.length : faultFreeStartPosition;
     for (let position = 0; position < adversaryStepCount;) {
       const electionEnd = adversaryStepCount > FULL_RUN_STEPS_MAX ? this.#findElectionEnd(position) : undefined;
-      const burstEnd = this.#findBurstEnd(position);
+      const seriesEnd = this.#findSeriesEnd(position, adversaryStepCount);
       if (electionEnd !== undefined) this.#addElection(position, electionEnd);
-      else if (burstEnd === undefined) this.#addStep(position);
-      else this.#addBurst(position, burstEnd);
-      position = (electionEnd ?? burstEnd ?? position) + 1;
+      else if (seriesEnd === undefined) this.#addStep(position);
+      else this.#addSeries(position, seriesEnd);
+      position = (electionEnd ?? seriesEnd ?? position) + 1;
     }
     if (faultFreeStartPosition !== -1) this.#addFaultFreePhase(faultFreeStartPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
@@ -111,21 +113,35 @@ class Diagram {
     }
   }
 
-  /** Returns the position of the last of three or more commands to one node that begin at `first`, and can share a row. */
-  #findBurstEnd(first: number): number | undefined {
+  /**
+   * Returns the position of the last step in a series that begins at `first` and can share a row. A series consists of commands,
+   * or, in a very long run, of steps in which no role or term changes. It ends before the cause and before the final steps.
+   */
+  #findSeriesEnd(first: number, stepCount: number): number | undefined {
     const { steps, cause } = this.#failure;
-    const isOrdinaryCommand = ({ node, input, atMs }: FailureStep, position: number): boolean =>
-      input.kind === 'command' && node === steps[first]?.node && atMs === undefined && position !== cause?.step;
-    const end = steps.findIndex((step, i) => i >= first && (i === steps.length - 1 || !isOrdinaryCommand(step, i)));
-    return end - first >= 3 ? end - 1 : undefined;
+    const isRoutine = ({ node, input, state }: FailureStep, position: number): boolean => {
+      if (position === cause?.step || position >= stepCount - 1 || input.kind === 'restart') return false;
+      if (steps[first]?.input.kind === 'command') return input.kind === 'command' && node === steps[first].node;
+      if (stepCount <= DETAILED_RUN_STEPS_MAX || position >= stepCount - EXCERPT_STEPS) return false;
+      const previousState = this.#findStateBefore(node, position);
+      return (
+        input.kind !== 'command' &&
+        state.role === previousState?.role &&
+        state.currentTerm === previousState.currentTerm
+      );
+    };
+    const end = steps.findIndex((step, position) => position >= first && !isRoutine(step, position));
+    return end - first >= EXCERPT_STEPS ? end - 1 : undefined;
   }
 
-  #addBurst(first: number, last: number): void {
-    const { node, state } = at(this.#failure.steps, last);
-    this.#addRow(`${first + 1}–${last + 1}`, this.#drawLanes(node), `clients send ${last + 1 - first} commands`);
-    const changes = listChanges(this.#findStateBefore(node, first), state);
-    if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
-    this.#addConsoleOutput(this.#failure.steps.slice(first, last + 1).flatMap(({ printed }) => printed));
+  #addSeries(first: number, last: number): void {
+    const steps = this.#failure.steps.slice(first, last + 1);
+    this.#addRow(`${first + 1}–${last + 1}`, this.#drawLanes(), this.#countInputs(steps));
+    for (const { node } of this.#failure.end) {
+      const changes = listChanges(this.#findStateBefore(node, first), this.#findStateBefore(node, last + 1));
+      if (changes.length > 0) this.#addDetail(`→ n${node}: ${changes.join(', ')}`, 'change');
+    }
+    this.#addConsoleOutput(steps.flatMap(({ printed }) => printed));
   }
 
   /** The fault-free phase at the end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
@@ -153,7 +169,8 @@ class Diagram {
       }
       while (nextPosition <= position) this.#addStep(nextPosition++);
     }
-    if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
+    const seconds = ((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1);
+    if (!isComplete) this.#addRemark(`In ${seconds} s of virtual time: ${this.#countInputs(steps.slice(first))}.`);
   }
 
   /**
@@ -174,7 +191,7 @@ class Diagram {
     return selected;
   }
 
-  #summarize(steps: readonly FailureStep[]): string {
+  #countInputs(steps: readonly FailureStep[]): string {
     const counts = new Map<string, number>();
     for (const { input } of steps) {
       const type = input.kind === 'message' ? this.#messages.get(input.id)?.type : undefined;
@@ -182,10 +199,7 @@ class Diagram {
       counts.set(name, (counts.get(name) ?? 0) + 1);
     }
     const mostFrequentInputs = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, 6);
-    const list = mostFrequentInputs
-      .map(([name, count]) => `${count.toLocaleString('en')}\u00a0×\u00a0${name}`)
-      .join(', ');
-    return `In ${((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1)} s of virtual time: ${list}.`;
+    return mostFrequentInputs.map(([name, count]) => `${count.toLocaleString('en')}\u00a0×\u00a0${name}`).join(', ');
   }
 
   #addStep(position: number): void {

@@ -143,7 +143,9 @@ export function checkProgram(program: StudentProgram, { seed, isVerdictOnly, onP
         if (run !== undefined && (isVerdictOnly || run.actions.length === 0)) break;
       }
       if (failedRuns.length === 0) continue;
-      const failure = describeFailure(isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(findShortest(failedRuns)));
+      const failure = describeFailure(
+        isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns))),
+      );
       // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
