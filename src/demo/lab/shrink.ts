@@ -8,7 +8,7 @@ import type { StudentProgram, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
 import { type Action, type FaultFreePlan, type Message, LabSimulation } from './simulation.ts';
 
-/** Shrinking one run replays about this many steps at most. A step counts once more for every 50 entries in the longest log. */
+/** Shrinking one run replays about this many steps at most. A step counts once more for every 20 entries in the longest log. */
 const REPLAYED_STEPS_MAX = 120_000;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
@@ -111,7 +111,7 @@ export function shrink(run: FailedRun): FailedRun {
   let remainingSteps = REPLAYED_STEPS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
     const { steps, longestLogLength } = shortestRun.simulation;
-    remainingSteps -= steps.length * (1 + longestLogLength / 50);
+    remainingSteps -= steps.length * (1 + longestLogLength / 20);
     if (remainingSteps > 0) tryRun(actions, shortestRun.faultFreePlan);
   };
   for (let length = Infinity; shortestRun.actions.length < length;) {
