@@ -93,7 +93,9 @@ export const SHAPES: readonly Shape[] = [
       'log not persisted': ['this.output.length > 0', "this.output.some(({ type }) => type !== 'Stored')"],
       'sends before it persists': [
         'this.update();',
-        'this.update(); for (const { to, ...message } of this.output) this.io.send(to, message);',
+        `this.update();
+        for (const { to, ...message } of this.output.splice(0)) this.io.send(to, message);
+        this.io.persist({ currentTerm: this.currentTerm, votedFor: this.votedFor, log: this.log });`,
       ],
     },
   },
