@@ -8,7 +8,7 @@ import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
 import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
 import { commitCommands, runRandomFaults, withCluster } from '../demo/lab/live/runs.ts';
 import { createMutants } from '../demo/lab/mutants.ts';
-import { SHAPES, SHAPE_BUGS } from '../demo/lab/shapes.ts';
+import { HARMLESS_BUGS, SHAPES, SHAPE_BUGS } from '../demo/lab/shapes.ts';
 import { SURVIVORS } from '../demo/lab/survivors.ts';
 import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../demo/lab/verdicts.ts';
 
@@ -20,7 +20,8 @@ Exit code 1 when a line begins with WRONG.
   bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s
   solutions       each correct solution must pass every run
   mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
-  shapes          every seed must find each mistake in each shape of node, and the correct shapes must pass without a note
+  shapes          every seed must find each mistake in each shape of node, unless test/demo/lab/shapes.ts lists it as
+                  harmless; the correct shapes must pass without a note
   live            in "lab run", the correct nodes must raise no alarm under random faults, and wrong nodes must be caught
   hour            "lab run" must survive the commands, heartbeats and restarts of an hour, in a few minutes
 
@@ -139,7 +140,9 @@ async function measureShapes(): Promise<void> {
     for (const shape of SHAPES.filter(isChosen))
       await measure(shape, ({ outcome, notes }) => outcome.kind === 'passed' && notes.length === 0);
     for (const bug of seed <= bugSeedCount ? SHAPE_BUGS.filter(isChosen) : [])
-      await measure(bug, (result) => isBugFound(bug, result));
+      await measure(bug, (result) =>
+        HARMLESS_BUGS.has(bug.name) ? result.outcome.kind === 'passed' : isBugFound(bug, result),
+      );
   }
 }
 

@@ -37,6 +37,10 @@ interface Shape extends Fixture {
 }
 
 const NO_COMPARATOR: Edit = ['.sort((a, b) => a - b)', '.sort()'];
+const VOTE_CLEARED_WITHOUT_QUORUM: Edit = [
+  'return this.becomeFollower(this.currentTerm, null);',
+  '{ this.votedFor = null; return this.becomeFollower(this.currentTerm, null); }',
+];
 
 /** Correct nodes, each with the edits that put a mistake into it. */
 export const SHAPES: readonly Shape[] = [
@@ -130,10 +134,7 @@ export const SHAPES: readonly Shape[] = [
       'vote counted twice': ['if (!this.granted.includes(from)) ', ''],
       'stale vote counted': ['m.term < this.currentTerm', "m.term < this.currentTerm && m.type !== 'MsgVoteResp'"],
       'vote taken back': ['this.lead = lead;', 'this.lead = lead; this.votedFor = null;'],
-      'vote taken back without a quorum': [
-        'return this.becomeFollower(this.currentTerm, null);',
-        '{ this.votedFor = null; return this.becomeFollower(this.currentTerm, null); }',
-      ],
+      'vote taken back without a quorum': VOTE_CLEARED_WITHOUT_QUORUM,
       'pre-votes kept as votes': [
         'this.granted = [this.io.id];',
         "if (type === 'MsgPreVote') this.granted = [this.io.id];",
@@ -147,7 +148,10 @@ export const SHAPES: readonly Shape[] = [
         'm.term < this.currentTerm',
         "m.term < this.currentTerm && (m.type !== 'MsgAppResp' || m.index >= this.log.length)",
       ],
-      'matchIndex is the length of the log': ['Math.max(this.matchIndex[from], m.index)', 'this.log.length - 1'],
+      'matchIndex is the length of the log': [
+        'this.matchIndex[from] = m.index',
+        'this.matchIndex[from] = this.log.length - 1',
+      ],
       'sort without a comparator': NO_COMPARATOR,
       'Figure 8': [' && this.log[index].term === this.currentTerm', ''],
       'vote not persisted': ['this.votedFor = from; this.saveHardState();', 'this.votedFor = from;'],
@@ -156,6 +160,16 @@ export const SHAPES: readonly Shape[] = [
         'term: this.log.at(-1).term, vote: this.votedFor, entries: this.log });',
       ],
       'log not persisted': ['...m.entries.slice(conflict)]; this.saveHardState();', '...m.entries.slice(conflict)];'],
+    },
+  },
+  {
+    name: 'pre-vote without a no-op',
+    file: 'pre-vote.ts',
+    edits: [['this.onCommand(null);', "this.onTimer('heartbeat');"]],
+    mistakes: {
+      'vote taken back': ['this.lead = lead;', 'this.lead = lead; this.votedFor = null;'],
+      'vote taken back without a quorum': VOTE_CLEARED_WITHOUT_QUORUM,
+      'Figure 8': [' && this.log[index].term === this.currentTerm', ''],
     },
   },
   {
@@ -275,10 +289,23 @@ export const SHAPES: readonly Shape[] = [
 ];
 
 /** Every mistake in every shape that has it, named like `outbox: Figure 8`. */
-export const SHAPE_BUGS: readonly Bug[] = SHAPES.flatMap(({ name, file, mistakes }) => {
-  const edits = new Map(Object.entries(mistakes));
+export const SHAPE_BUGS: readonly Bug[] = SHAPES.flatMap(({ name, file, edits = [], mistakes }) => {
+  const editsByMistake = new Map(Object.entries(mistakes));
   return Object.entries(STAGES).flatMap(([mistake, stage]) => {
-    const edit = edits.get(mistake);
-    return edit === undefined ? [] : [{ name: `${name}: ${mistake}`, file, stage, edits: [edit] }];
+    const edit = editsByMistake.get(mistake);
+    return edit === undefined ? [] : [{ name: `${name}: ${mistake}`, file, stage, edits: [...edits, edit] }];
   });
 });
+
+const SENDS_FIRST_CONFLICT =
+  'The leader never backs up past the first entry that differs, and sends that entry as soon as it has one. A follower that accepts a request therefore has no wrong entry up to leaderCommit.';
+
+/** Maps each bug that can do no harm in its shape to the reason. The lab must pass these nodes. */
+export const HARMLESS_BUGS: ReadonlyMap<string, string> = new Map([
+  [
+    'pre-vote: vote taken back without a quorum',
+    'The former leader has the no-op of its term, so its log is more up-to-date than that of any rival in that term.',
+  ],
+  ['one entry per message: commits beyond the last new entry', SENDS_FIRST_CONFLICT],
+  ['fast backup: commits beyond the last new entry', SENDS_FIRST_CONFLICT],
+]);

@@ -78,8 +78,7 @@ export default class Raft {
     } else if (m.type === 'Append') {
       this.role = 'follower';
       this.postpone();
-      if (this.termAt(m.after) !== m.afterTerm)
-        return this.say(m.from, 'Mismatch', { length: Math.min(m.after - 1, this.log.length) });
+      if (this.termAt(m.after) !== m.afterTerm) return this.say(m.from, 'Mismatch', { length: this.commitIndex });
       let length = m.after;
       for (const entry of m.entries) {
         if (this.termAt(length + 1) !== entry.term) this.log = [...this.log.slice(0, length), entry];

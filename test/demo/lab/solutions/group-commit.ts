@@ -1,5 +1,5 @@
 // Writes are expensive, so a change only marks the state as dirty, and one write 10 ms later covers all changes until then.
-// Whatever depends on the write waits for it as a callback. A message holds at most sixteen entries.
+// Whatever depends on the write waits for it as a callback. A message holds at most ten entries, and a rejection halves nextIndex.
 import type { Entry, Io, Message } from './types.ts';
 
 class Disk {
@@ -91,7 +91,7 @@ export default class Raft {
       term: this.currentTerm,
       prevLogIndex,
       prevLogTerm: this.log[prevLogIndex].term,
-      entries: this.log.slice(prevLogIndex + 1, prevLogIndex + 17),
+      entries: this.log.slice(prevLogIndex + 1, prevLogIndex + 11),
       leaderCommit: this.commitIndex,
     });
   }
@@ -109,7 +109,7 @@ export default class Raft {
       this.send(from, { type: 'RequestVoteReply', term, voteGranted: m.term === term && this.vote(from, m) });
     } else if (m.type === 'AppendEntries') {
       const success = m.term === term && this.append(m);
-      const matchIndex = success ? m.prevLogIndex + m.entries.length : Math.min(m.prevLogIndex, this.log.length) - 1;
+      const matchIndex = success ? m.prevLogIndex + m.entries.length : m.prevLogIndex >> 1;
       this.send(from, { type: 'AppendEntriesReply', term, success, matchIndex });
     } else if (m.type === 'RequestVoteReply') {
       if (m.term === term && this.role === 'candidate' && m.voteGranted) this.count(from);

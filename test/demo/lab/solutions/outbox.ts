@@ -1,5 +1,5 @@
 // Handlers never send. They put letters into an outbox, and a short timer sends one envelope to each peer. An envelope holds
-// all letters for that peer, and a letter holds at most eight entries.
+// all letters for that peer, and a letter holds at most eight entries. A follower that refuses asks for everything after its commitIndex.
 import type { Entry, Io } from './types.ts';
 
 export default class Raft {
@@ -112,8 +112,7 @@ export default class Raft {
         if (!isCurrent) return this.post(from, 'no', {});
         this.role = 'follower';
         this.restartClock();
-        if (this.log[m.prev]?.term !== m.prevTerm)
-          return this.post(from, 'refused', { retryAt: Math.min(m.prev, this.log.length) });
+        if (this.log[m.prev]?.term !== m.prevTerm) return this.post(from, 'refused', { retryAt: this.commitIndex + 1 });
         m.entries.forEach((entry: Entry, i: number) => {
           if (this.log[m.prev + 1 + i]?.term !== entry.term) this.log.splice(m.prev + 1 + i, Infinity, entry);
         });

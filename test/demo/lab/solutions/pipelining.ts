@@ -1,5 +1,4 @@
-// The log and each follower's pipeline are classes of their own. A pipeline probes until the logs match, and then keeps up to
-// three messages of four entries in flight. Heartbeats are separate messages without entries.
+// The log and each follower's pipeline are classes of their own. After a rejection, a pipeline starts again at its last acknowledgement. It keeps up to three messages of four entries in flight. Heartbeats are separate messages without entries.
 import type { Entry, Io } from './types.ts';
 
 const WINDOW = 3;
@@ -50,8 +49,8 @@ class Pipeline {
     this.isProbing = false;
   }
 
-  rewind(next: number) {
-    this.next = Math.max(this.match + 1, Math.min(this.next, next));
+  rewind() {
+    this.next = this.match + 1;
     this.inFlight = [];
     this.isProbing = true;
   }
@@ -166,8 +165,7 @@ export default class Raft {
   #onAppend(from: number, m: any) {
     this.role = 'follower';
     this.#arm();
-    if (!this.#store.merge(m.prev, m.prevTerm, m.entries))
-      return this.#send(from, 'Ack', { ok: false, index: Math.min(m.prev, this.#store.last + 1) });
+    if (!this.#store.merge(m.prev, m.prevTerm, m.entries)) return this.#send(from, 'Ack', { ok: false });
     if (m.entries.length > 0) this.#save();
     const index = m.prev + m.entries.length;
     this.commitIndex = Math.max(this.commitIndex, Math.min(m.commit, index));
@@ -177,7 +175,7 @@ export default class Raft {
   #onAck(from: number, m: any) {
     const pipe = this.#pipelines.get(from)!;
     if (m.ok) pipe.acknowledge(m.index);
-    else pipe.rewind(m.index);
+    else pipe.rewind();
     const matches = Array.from(this.#pipelines.values(), ({ match }) => match).sort((a, b) => a - b);
     const index = matches[matches.length >> 1];
     if (index > this.commitIndex && this.#store.term(index) === this.currentTerm) this.commitIndex = index;

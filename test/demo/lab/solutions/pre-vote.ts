@@ -1,5 +1,5 @@
 // After etcd: one step function for each role, pre-vote for the next term, followers that ignore candidates while they have a
-// leader, a leader that steps down without a quorum, and a no-op at the start of a term.
+// leader, a leader that steps down without a quorum, a no-op at the start of a term, and at most four entries a message.
 import type { Entry, Io } from './types.ts';
 
 const TIMEOUT_MS = 200;
@@ -106,7 +106,7 @@ export default class Raft {
 
   sendAppend(to: number) {
     const index = this.nextIndex[to] - 1;
-    const entries = this.log.slice(index + 1);
+    const entries = this.log.slice(index + 1, index + 5);
     this.send(to, 'MsgApp', { index, logTerm: this.log[index].term, entries, commit: this.commitIndex });
   }
 
@@ -179,10 +179,12 @@ export default class Raft {
       this.nextIndex[from] = Math.max(this.matchIndex[from] + 1, m.index);
       return this.sendAppend(from);
     }
-    this.matchIndex[from] = Math.max(this.matchIndex[from], m.index);
+    if (m.index <= this.matchIndex[from]) return;
+    this.matchIndex[from] = m.index;
     this.nextIndex[from] = this.matchIndex[from] + 1;
     const matches = [this.log.length - 1, ...Object.values(this.matchIndex)].sort((a, b) => a - b);
     const index = matches[matches.length - this.quorum];
     if (index > this.commitIndex && this.log[index].term === this.currentTerm) this.commitIndex = index;
+    if (this.nextIndex[from] < this.log.length) this.sendAppend(from);
   }
 }
