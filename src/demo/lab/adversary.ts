@@ -108,6 +108,7 @@ export class Adversary {
       // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reelectLeaderWithOverwrittenLog();
     }
+    if (this.#burstSize > 0 && isLeader(leader) && random.chance(0.5)) this.#repairAfterLongPrefix(leader);
   }
 
   /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
@@ -247,6 +248,24 @@ export class Adversary {
     this.#sendCommands(node, 1);
     this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
     this.#replicate(node, this.#chooseRandomly(this.#listPeers(node), majority - 2));
+  }
+
+  /**
+   * Leaves a leader with a wrong entry after many correct ones, while two successors commit. The second successor then has to
+   * back up. If it backs up too far, its request ends before the wrong entry, although its commitIndex lies beyond that entry.
+   */
+  #repairAfterLongPrefix(formerLeader: LabNode): void {
+    const others = this.#random.toShuffled(this.#listPeers(formerLeader));
+    this.#sendCommands(formerLeader, this.#chooseBurstSize(formerLeader, 1));
+    this.#replicate(formerLeader, others.slice(0, 1));
+    this.#sendCommands(formerLeader, 1);
+    for (const successor of others.slice(0, 2)) {
+      const followers = others.filter((node) => node !== successor);
+      this.#elect(successor, followers);
+      this.#sendCommands(successor, 1);
+      this.#replicate(successor, followers);
+    }
+    this.#replicate(at(others, 1), [formerLeader]);
   }
 
   /**
@@ -462,6 +481,12 @@ export class Adversary {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of that node's term, because they are needed as rivals.
     for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
+    // A candidate of the same term has already asked for the vote, so its request only has to arrive now.
+    const candidate = nodes.find(({ state }) => state.role === 'candidate' && state.currentTerm === term);
+    if (candidate !== undefined && candidate !== forgetfulNode && forgetfulNode.state.votedFor === null) {
+      const request = this.#simulation.sentMessages.findLast(({ from, to }) => from === candidate.id && to === forgetfulNode.id);
+      if (request !== undefined) this.#exchangeMessages([candidate, forgetfulNode], request.id, () => isLeader(candidate));
+    }
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
     if (
       earlierTermNodes.length === 0 ||
