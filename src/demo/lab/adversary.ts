@@ -343,11 +343,13 @@ export class Adversary {
    */
   #startRivalCandidates(): void {
     const { sentMessages, nodes, majority } = this.#simulation;
+    // A leader that steps down can be a rival too, often with an entry that its voters lack.
+    if (this.#random.chance(0.3)) for (const leader of nodes.filter(isLeader)) this.#timeOut(leader);
     const firstMessageId = sentMessages.length;
     const rivals = this.#chooseRandomly(
       nodes.filter((node) => !isLeader(node)),
       2,
-    );
+    ).toSorted((a, b) => compareLogs(b, a));
     const others = nodes.filter((node) => !rivals.includes(node));
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
     for (const rival of rivals) {
