@@ -64,6 +64,7 @@ export class Adversary {
   /** The nodes that may have put off work until a timer fires, such as emptying an outbox or persisting a batch. */
   readonly #busyNodes = new Set<LabNode>();
   #hasExploitedWithdrawnVote = false;
+  #hasOfferedVote = false;
 
   /** @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their state */
   constructor(simulation: LabSimulation, random: Random, persistenceChecker?: PersistenceChecker) {
@@ -454,9 +455,21 @@ export class Adversary {
     // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a mistake.
     const hasWithdrawnVote =
       state.currentTerm === previousState.currentTerm && previousState.votedFor !== null && state.votedFor === null;
+    if (hasWithdrawnVote) this.#offerVote(node);
     if (!hasWithdrawnVote || this.#hasExploitedWithdrawnVote || this.#random.chance(0.5)) return;
     this.#hasExploitedWithdrawnVote = true;
     this.#exploitStateLoss(node, step);
+  }
+
+  /** Once per run, delivers the latest request of a candidate in the voter's own term, and the response. */
+  #offerVote(voter: LabNode): void {
+    const candidate = this.#listPeers(voter).find(
+      ({ state }) => state.role === 'candidate' && state.currentTerm === voter.state.currentTerm,
+    );
+    const request = this.#simulation.sentMessages.findLast(({ from, to }) => from === candidate?.id && to === voter.id);
+    if (candidate === undefined || request === undefined || this.#hasOfferedVote) return;
+    this.#hasOfferedVote = true;
+    this.#exchangeMessages([candidate, voter], request.id, () => isLeader(candidate));
   }
 
   /** Sometimes crashes a node that has just sent a message without having persisted its state. */
@@ -483,12 +496,6 @@ export class Adversary {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of that node's term, because they are needed as rivals.
     for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
-    // A candidate of the same term has already asked for the vote, so its request only has to arrive now.
-    const candidate = nodes.find(({ state }) => state.role === 'candidate' && state.currentTerm === term);
-    if (candidate !== undefined && candidate !== forgetfulNode && forgetfulNode.state.votedFor === null) {
-      const request = this.#simulation.sentMessages.findLast(({ from, to }) => from === candidate.id && to === forgetfulNode.id);
-      if (request !== undefined) this.#exchangeMessages([candidate, forgetfulNode], request.id, () => isLeader(candidate));
-    }
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
     if (
       earlierTermNodes.length === 0 ||
