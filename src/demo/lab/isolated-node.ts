@@ -5,6 +5,8 @@ import type { NodeEvent, NodeState, StudentProgram } from './protocol.ts';
 const INSTANCE_ID_OFFSET = 100;
 /** A node that is still idle after this many timer events is assumed never to start an election. */
 const TIMER_EVENTS_MAX = 5000;
+/** A node may repeat its requests within a term, or never leave its term because of pre-vote. It gets this many attempts. */
+const SENDS_MAX = 100;
 
 /** One node of a three-node cluster, with its own clock. It ignores all events once its code has failed. */
 export class IsolatedNode {
@@ -56,6 +58,14 @@ export class IsolatedNode {
     }
     if (untilMs < Infinity) this.nowMs = untilMs;
     return false;
+  }
+
+  /** Lets time pass until the node has started the election of `term`, by default the next. Returns whether it has. */
+  awaitCandidacy(term = (this.state?.currentTerm ?? 0) + 1): boolean {
+    for (let count = 0; count < SENDS_MAX && this.state !== undefined && this.state.currentTerm < term; count++) {
+      if (!this.waitForSend()) break;
+    }
+    return this.state?.role === 'candidate' && this.state.currentTerm === term;
   }
 
   #handle(event: NodeEvent): void {

@@ -126,10 +126,14 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   }
   const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
   if (typeof prevLogIndex !== 'number') return undefined;
-  if (senderState.role !== 'leader' && receivedMessage.sendingStep.input.kind === 'timer') {
+  // A request of an earlier term has waited in a queue, so the sender's state says nothing about it.
+  if ((readMessageField(receivedMessage, 'term') ?? senderState.currentTerm) !== senderState.currentTerm)
+    return undefined;
+  const { input } = receivedMessage.sendingStep;
+  if (senderState.role !== 'leader' && input.kind === 'timer') {
     return createFinding(
       receivedMessage.sendingStep,
-      `n${from} is a ${senderState.role}, and sends AppendEntries in term ${senderState.currentTerm}.`,
+      `n${from} is a ${senderState.role}, and sends AppendEntries in term ${senderState.currentTerm} when its timer "${input.name}" fires.`,
       RULES.heartbeat,
     );
   }
@@ -323,8 +327,13 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
     }
     if (index <= oldIndex) continue;
     const raiseText = `n${node} raises its matchIndex for n${peer} to ${index}`;
-    if (receivedMessage?.from !== peer)
+    if (receivedMessage?.from !== peer) {
+      // A node may queue a response, and handle it in a later step.
+      const isConfirmed = ({ node: to, receivedMessage: earlier }: TracedStep): boolean =>
+        to === node && earlier?.from === peer && countCommonEntries(state.log, earlier.senderState.log) >= index;
+      if (listEarlierSteps(trace, step).some(isConfirmed)) continue;
       return createFinding(step, `${raiseText} without a response from n${peer}.`, RULES.replicate);
+    }
     const matchingCount = countCommonEntries(state.log, receivedMessage.senderState.log);
     if (index <= matchingCount) continue;
     const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(receivedMessage.senderState)} matched ${formatLog(state)} only up to index ${matchingCount}.`;

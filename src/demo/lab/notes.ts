@@ -10,21 +10,19 @@ import type { Note, StudentProgram } from './protocol.ts';
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */
 function createVoteRequest(program: StudentProgram, id: number, term: number): string | undefined {
   const node = new IsolatedNode(program, id);
-  for (let count = 0; count < term; count++) node.waitForSend();
-  return node.state?.currentTerm === term ? node.takeMessage(1) : undefined;
+  return node.awaitCandidacy(term) ? node.takeMessage(1) : undefined;
 }
 
 /** Creates node `id`, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
 function createResponse(program: StudentProgram, id: number, term: number, request?: string): string | undefined {
   const node = new IsolatedNode(program, id);
-  for (let count = 0; count < term; count++) node.waitForSend();
-  return node.receive(1, request);
+  return term === 0 || node.awaitCandidacy(term) ? node.receive(1, request) : undefined;
 }
 
 /** Returns n1 as a candidate of term 1, and its requests to n2 and n3. */
 function createCandidate(program: StudentProgram): { node: IsolatedNode; requestToN2?: string; requestToN3?: string } {
   const node = new IsolatedNode(program, 1);
-  node.waitForSend();
+  node.awaitCandidacy(1);
   const [requestToN2, requestToN3] = [node.takeMessage(2), node.takeMessage(3)];
   const isCandidate = node.state?.currentTerm === 1 && requestToN2 !== undefined && requestToN3 !== undefined;
   return isCandidate ? { node, requestToN2, requestToN3 } : { node };
@@ -43,11 +41,13 @@ function isElectionPostponed(
 ): boolean | undefined {
   const controlNode = prepare();
   const startMs = controlNode.nowMs;
-  if (!controlNode.waitForSend()) return undefined;
+  if (!controlNode.awaitCandidacy()) return undefined;
   const timeoutMs = controlNode.nowMs - startMs;
   const node = prepare();
-  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.waitForSend()) return undefined;
-  return node.nowMs > controlNode.nowMs;
+  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.awaitCandidacy()) return undefined;
+  const delayMs = node.nowMs - controlNode.nowMs;
+  // A short delay proves nothing, because the node may have drawn a new timeout without restarting its timer.
+  return delayMs > 0 && delayMs < 0.4 * timeoutMs ? undefined : delayMs > 0;
 }
 
 function keepsTimerOnGrantedVote(program: StudentProgram): boolean {
@@ -103,7 +103,9 @@ function ignoresHigherTerm(program: StudentProgram, request: 'vote' | 'heartbeat
   const json = { vote: requestToN3, heartbeat, 'answered vote': requestToN2 }[request];
   const response = createResponse(program, from, 2, json);
   node.receive(from, response);
-  return response !== undefined && node.state?.currentTerm === 1;
+  // The leader may handle responses only at its next tick.
+  node.waitForSend();
+  return response !== undefined && node.state?.currentTerm === 1 && node.state.role === 'leader';
 }
 
 /**
@@ -111,14 +113,14 @@ function ignoresHigherTerm(program: StudentProgram, request: 'vote' | 'heartbeat
  * a candidate of the same term.
  */
 function staysCandidate(program: StudentProgram): boolean {
-  const { node, requestToN2 } = createCandidate(program);
+  const { node, requestToN2, requestToN3 } = createCandidate(program);
   node.receive(2, createResponse(program, 2, 0, requestToN2));
   if (node.state?.role !== 'leader' || !node.waitForSend()) return false;
   const heartbeat = node.takeMessage(3);
   const rival = new IsolatedNode(program, 3);
-  rival.waitForSend();
-  rival.receive(1, heartbeat);
-  return heartbeat !== undefined && rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
+  // Only a response shows that the rival has handled the message, and a repeated vote request is not a heartbeat.
+  if (heartbeat === requestToN3 || !rival.awaitCandidacy(1) || rival.receive(1, heartbeat) === undefined) return false;
+  return rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
 }
 
 /** Returns the notes on a program. The result does not depend on a seed. */

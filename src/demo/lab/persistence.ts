@@ -7,6 +7,7 @@
 import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
+import { readMessageField } from './trace.ts';
 
 /** The instance id under which the program keeps the rebuilt copy of a node. No node has this id. */
 const COPY_INSTANCE_ID = 0;
@@ -45,11 +46,18 @@ export class PersistenceChecker {
   /** Finds the last message of a step after which a crash would lose state, and returns it with the lost fields. */
   findStateLoss(simulation: LabSimulation, step: Step): StateLoss | undefined {
     for (const message of step.sent.toReversed()) {
-      const fields = findLostFields(step.state, this.#rebuildState(simulation, message));
+      const copy = this.#rebuildState(simulation, message);
+      const fields = findLostFields(step.state, copy);
       if (fields.length === 0) continue;
       // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an earlier send
-      // the missing change may not have been made yet.
-      if (message === step.sent.at(-1)) {
+      // the missing change may not have been made yet. That also holds for a timer that sends queued messages, and only then
+      // changes and persists the state.
+      const mayPrecedeChange =
+        step.input.kind === 'timer' &&
+        step.effects.findLast(({ kind }) => kind === 'send' || kind === 'persist')?.kind === 'persist' &&
+        findLostFields(step.previousState, copy).length === 0 &&
+        Number(readMessageField(message, 'term') ?? 0) <= step.previousState.currentTerm;
+      if (message === step.sent.at(-1) && !mayPrecedeChange) {
         this.note ??= {
           text: `A ${step.state.role} sent ${message.type} at a moment when a crash would have lost its ${fields.join(' and ')}. The lab crashed nodes at such moments, but no property was violated.`,
           reread: 'State: what is persistent, and when it is written',

@@ -25,16 +25,30 @@ import {
 } from './trace.ts';
 import type { LabNode } from './simulation.ts';
 
+/** A node may queue a message, and send it from a timer up to this much later. */
+const QUEUE_DELAY_MS_MAX = 100;
+
 const listFaultFreeSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
 const getElapsedMs = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
 /**
- * Whether a timeout made a node start an election or a pre-vote. The test is whether the node sent messages to several peers,
- * because a node in a pre-vote is not yet a candidate.
+ * Whether a timeout made a node start an election or a pre-vote. A node in a pre-vote is not yet a candidate, so the test for it
+ * is whether a follower sent messages to several peers.
  */
-function isElectionAttempt({ input, state, sent }: TracedStep): boolean {
-  return input.kind === 'timer' && state.role !== 'leader' && sent.length > 1;
+function isElectionAttempt(step: TracedStep): boolean {
+  const { input, state, sent } = step;
+  const isBroadcast = sent.some(({ to }) => to !== sent[0]?.to);
+  return input.kind === 'timer' && (isElectionStart(step) || (state.role === 'follower' && isBroadcast));
+}
+
+/** Whether the node sends nothing in a step of the fault-free phase, nor from a timer soon afterwards. */
+function staysSilent({ steps }: Trace, step: TracedStep): boolean {
+  for (const later of steps.slice(steps.indexOf(step))) {
+    if (getElapsedMs(step, later) > QUEUE_DELAY_MS_MAX) return true;
+    if (later.node === step.node && later.sent.length > 0 && (later === step || later.input.kind === 'timer')) break;
+  }
+  return false;
 }
 
 /** A node rejects or ignores a vote request that it should grant. */
@@ -55,7 +69,7 @@ const detectRejectedVote: Detector = (step, trace) => {
     );
   }
   if (state.votedFor === from) {
-    if (step.sent.length === 0)
+    if (staysSilent(trace, step))
       return createFinding(step, `n${node} votes for n${from}, but sends no response.`, RULES.respond);
     if (readMessageField(step.sent[0], 'voteGranted') !== false) return undefined;
     return createFinding(
@@ -76,10 +90,10 @@ const detectRejectedVote: Detector = (step, trace) => {
 };
 
 /** A candidate requests no votes, or does not start a new term. */
-const detectIncompleteElectionStart: Detector = (step) => {
-  const { node, input, previousState, state, sent } = step;
+const detectIncompleteElectionStart: Detector = (step, trace) => {
+  const { node, input, previousState, state } = step;
   if (input.kind !== 'timer' || state.role !== 'candidate') return undefined;
-  if (isElectionStart(step) && sent.length === 0)
+  if (isElectionStart(step) && staysSilent(trace, step))
     return createFinding(step, `n${node} becomes a candidate, and sends no message.`, RULES.campaign);
   if (state.currentTerm > 0 || previousState.role !== 'follower' || state.votedFor !== node) return undefined;
   return createFinding(step, `n${node} starts an election, and stays in term 0.`, RULES.campaign);
@@ -128,9 +142,12 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
       RULES.electionTimer,
     );
   }
+  const input = lastTimerEndStep?.input;
   return createFinding(
     lastTimerEndStep,
-    `${text} Its last timer fired or was cleared in this step, and a timer fires only once.`,
+    input?.kind === 'timer'
+      ? `${text} Its timer "${input.name}" fired in this step, and a timer fires only once.`
+      : `${text} Its last timer was cleared in this step.`,
     node.state.role === 'candidate' ? RULES.campaign : RULES.electionTimer,
   );
 }
@@ -171,11 +188,9 @@ function findNodeThatNeverCampaigns(trace: Trace, runningNodes: readonly LabNode
       receivedMessage?.purpose === 'vote request' &&
       state.votedFor !== receivedMessage.from,
   );
-  if (
-    rejection !== undefined &&
-    (rejection.effects.some(({ kind }) => kind === 'setTimer') || faultFreeSteps.some(isElectionStart))
-  ) {
-    const isTimerRestarted = rejection.effects.some(({ kind }) => kind === 'setTimer');
+  const timeoutMinMs = 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0);
+  const isTimerRestarted = rejection?.effects.some((each) => each.kind === 'setTimer' && each.delayMs >= timeoutMinMs);
+  if (rejection !== undefined && (isTimerRestarted || faultFreeSteps.some(isElectionStart))) {
     const text = `n${mostUpToDateNode.id} could win with its log, but starts no election${isTimerRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ', and it also refuses to vote for the other nodes'}.`;
     return createFinding(rejection, text, RULES.electionTimer);
   }
@@ -197,6 +212,12 @@ function findFailedElection(trace: Trace): Finding | undefined {
       node === attempt.node && receivedMessage?.sendingStep.receivedMessage?.sendingStep === attempt,
   );
   const lastResponse = receivedResponses.at(-1);
+  // Messages that are sent from timers cannot be linked to their requests.
+  const hasHeardFromPeers = faultFreeSteps.some(
+    ({ node, receivedMessage }) =>
+      node === attempt.node && receivedMessage !== undefined && !isElectionAttempt(receivedMessage.sendingStep),
+  );
+  if (attempt.sent.length === 0 || (lastResponse === undefined && hasHeardFromPeers)) return undefined;
   const outcome =
     lastResponse === undefined
       ? 'None of them responds'
@@ -217,7 +238,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
   if (hasSteppedDownInSameTerm || (previousState.role === 'leader' && isElectionStart(step))) {
     return createFinding(
       step,
-      `n${node} leads term ${previousState.currentTerm}, and becomes a ${state.role} although it has heard of no later term.`,
+      `n${node} leads term ${previousState.currentTerm}, and becomes a ${state.role}${input.kind === 'timer' ? ` when its timer "${input.name}" fires,` : ''} although it has heard of no later term.`,
       input.kind === 'timer' ? RULES.electionTimer : RULES.higherTerm,
     );
   }
@@ -228,6 +249,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
   );
   if (electionWinStep === undefined || getElapsedMs(electionWinStep, step) <= 2 * LATENCY_MS) return undefined;
   const leader = electionWinStep.node;
+  const timeoutText = `the timer "${input.name}" of n${node} fires, and it starts an election`;
   const lastHeardStep = earlierSteps.findLast(
     (each) =>
       each.node === node &&
@@ -235,16 +257,24 @@ const detectNeedlessElection: Detector = (step, trace) => {
       each.receivedMessage.senderState.currentTerm === previousState.currentTerm,
   );
   if (lastHeardStep === undefined) {
-    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${getElapsedMs(electionWinStep, step)} ms until n${node} starts an election.`;
+    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${getElapsedMs(electionWinStep, step)} ms until ${timeoutText}.`;
     return createFinding(electionWinStep, text, RULES.heartbeat);
   }
   const msSinceLastHeard = getElapsedMs(lastHeardStep, step);
-  const isTimerReset = lastHeardStep.effects.some((effect) => effect.kind === 'setTimer' && effect.name === input.name);
-  if (!isTimerReset && msSinceLastHeard < 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0)) {
-    const text = `n${node} hears from its leader n${leader}, and starts an election only ${msSinceLastHeard} ms later. This step did not postpone its election timeout.`;
-    return createFinding(lastHeardStep, text, RULES.electionTimer);
+  const timeoutMinMs = 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0);
+  const timersSet = lastHeardStep.effects.filter((effect) => effect.kind === 'setTimer');
+  if (msSinceLastHeard < timeoutMinMs && !timersSet.some(({ name }) => name === input.name)) {
+    const text = `n${node} hears from its leader n${leader}. Only ${msSinceLastHeard} ms later, ${timeoutText}.`;
+    const otherTimer = timersSet.find(({ delayMs }) => delayMs >= timeoutMinMs);
+    if (otherTimer === undefined)
+      return createFinding(lastHeardStep, `${text} This step did not postpone that timeout.`, RULES.electionTimer);
+    return createFinding(
+      step,
+      `${text} The message had restarted another timer, "${otherTimer.name}".`,
+      RULES.electionTimer,
+    );
   }
-  const text = `After this step, n${leader} sends n${node} nothing for ${msSinceLastHeard} ms, and n${node} starts an election.`;
+  const text = `After this step, n${node} hears nothing from n${leader} for ${msSinceLastHeard} ms. Then ${timeoutText}.`;
   const timerStepWithoutMessages = earlierSteps
     .slice(earlierSteps.indexOf(lastHeardStep))
     .find((each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0);
@@ -310,9 +340,7 @@ export function explainUnappliedCommand(trace: Trace, node: LabNode): Finding | 
   const matchingEntryCount = countCommonEntries(leader.state.log, node.state.log);
   if (matchingEntryCount < index) return explainLag(leader, node, requests);
   if (leader.state.commitIndex < index) {
-    const responses = laterSteps.filter(
-      (step) => step.node === leader.id && step.receivedMessage?.purpose === 'append response',
-    );
+    const responses = laterSteps.filter((step) => step.node === leader.id);
     const lastResponse = responses.findLast((step) => step.receivedMessage?.senderState.log[index - 1] !== undefined);
     if (lastResponse === undefined)
       return createFinding(
@@ -382,9 +410,9 @@ export function explainMessageStorm(trace: Trace): Finding | undefined {
   );
   const step = (responseSteps.length > timerSteps.length ? responseSteps : timerSteps).at(-1);
   if (step === undefined) return undefined;
-  const { node, receivedMessage: received } = step;
+  const { node, input, receivedMessage: received } = step;
   if (received === undefined) {
-    const text = `n${node} sends messages whenever this timer fires, and it fires very often.`;
+    const text = `n${node} sends messages whenever its timer${input.kind === 'timer' ? ` "${input.name}"` : ''} fires, and it fires very often.`;
     return findBadTimeouts(trace) ?? createFinding(step, text, RULES.heartbeat);
   }
   const text = `n${node} answers each message of n${received.from} with a new one at once, so the exchange never pauses.`;
