@@ -227,7 +227,7 @@ describe('the published package', () => {
       stdout: expect.stringContaining('/raft.failure.html'),
       stderr: '',
     });
-    expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
+    expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-failure="{');
   });
 
   test.each(['SIGTERM', 'SIGINT'] as const)(

@@ -1,11 +1,12 @@
 /** Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is saved. */
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { SaveWatcher } from '../../src/cli/save-watcher.ts';
 import { SKELETON } from '../../src/demo/lab/skeleton.ts';
+import { readSource } from '../demo/lab/fixtures.ts';
 import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
 /**
@@ -84,6 +85,23 @@ test('saving a file cancels the running check, and imported files are watched ev
   writeFileSync(join(path, '../state.ts'), "throw new Error('from the import');");
   await waitFor('from the import');
   expect(await lab.interrupt()).toBe(0);
+});
+
+test('a save checks the stage that failed last before the others, and a pass deletes the failure page', async () => {
+  const path = createStudentFile(readSource({ name: '', edits: [['this.log.splice(index, Infinity, entry);', ';']] }));
+  const page = path.replace(/ts$/, 'failure.html');
+  const lab = startLab([path]);
+  const waitFor = (text: string): Promise<void> =>
+    expect.poll(() => lab.outSink.text, { timeout: 100_000 }).toContain(text);
+  await waitFor('Stage 2 failed. Not run: 3, 4.');
+  writeFileSync(path, `${readFileSync(path, 'utf8')}\n`);
+  await waitFor('Stage 2 failed. Not run: 1, 3, 4.');
+  expect(lab.outSink.text.match(/Stage 1, election/g)).toHaveLength(1);
+  expect(existsSync(page)).toBe(true);
+  writeFileSync(path, readSource({ name: '' }));
+  await waitFor('4 of 4 stages passed.');
+  expect(lab.outSink.text).toMatch(/Stage 1, election[^✗]*Stage 2, replication: passed/);
+  expect(existsSync(page)).toBe(false);
 });
 
 test('Ctrl-C during a check with --once exits with 130', async () => {

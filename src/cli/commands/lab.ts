@@ -1,8 +1,8 @@
 /** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { writeFailurePage } from '../../demo/lab/failure-page.ts';
-import type { LabResult, Stage } from '../../demo/lab/protocol.ts';
+import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
+import { type LabResult, type Stage, STAGES } from '../../demo/lab/protocol.ts';
 import { formatReport, STAGE_NAMES } from '../../demo/lab/report.ts';
 import { runLab } from '../../demo/lab/run-lab.ts';
 import { SKELETON } from '../../demo/lab/skeleton.ts';
@@ -21,14 +21,14 @@ const SPINNER_FRAMES = '◐◓◑◒';
 const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
-/** A single check exits with 0 if all stages passed, with 1 if one failed, and with 130 if it was interrupted. */
+/** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
 export const command: CliCommand = {
   name: 'lab',
   positionals: ['[init]', '[FILE]'],
   description: [
     `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
-    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. The same code and seed give the same report.',
-    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
+    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
+    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
   ],
   options: {
     '--once': 'Check once and exit, also in a terminal',
@@ -91,6 +91,7 @@ function writeSkeleton(args: Args, context: Context): number {
 interface CheckOptions {
   readonly path: string;
   readonly seed: number;
+  readonly firstStage?: Stage | undefined;
   readonly args: Args;
   readonly context: Context;
 }
@@ -99,27 +100,36 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
   const { out, env } = checkOptions.context;
   const watcher = new SaveWatcher();
   await watcher.add([resolve(checkOptions.path)]);
+  let firstStage: Stage | undefined;
   while (!stopSignal.aborted) {
     const checkController = new AbortController();
     const nextSave = watcher.waitForSave(stopSignal).then(() => checkController.abort());
     out.write(env['TERM'] === 'dumb' ? '\n' : CLEAR_SCREEN);
     const startedAtMs = Date.now();
-    const result = await checkAndPrint(checkOptions, checkController.signal);
+    const result = await checkAndPrint({ ...checkOptions, firstStage }, checkController.signal);
     if (result !== undefined) {
+      const { outcome } = result;
+      if (outcome.kind !== 'error') firstStage = outcome.kind === 'failed' ? outcome.failure.stage : undefined;
       await watcher.add(result.files, startedAtMs);
       out.line('');
       // The summary is repeated because a long report scrolls its first line off the screen.
-      out.line(
-        `${result.passed.length} of 4 stages passed. Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`,
-      );
+      out.line(`${summarizeStages(result)} Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`);
     }
     await nextSave;
   }
 }
 
+/** Says which stages were run and how they ended, such as `Stage 3 failed. Not run: 1, 2, 4.` */
+function summarizeStages({ passed, untested, outcome }: LabResult): string {
+  if (outcome.kind !== 'failed') return `${passed.length} of ${STAGES.length} stages passed.`;
+  const stagesRun = new Set([...passed, ...untested, outcome.failure].map(({ stage }) => stage));
+  const otherStages = STAGES.filter((stage) => !stagesRun.has(stage));
+  return `Stage ${outcome.failure.stage} failed.${otherStages.length > 0 ? ` Not run: ${otherStages.join(', ')}.` : ''}`;
+}
+
 /** Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the check. */
 async function checkAndPrint(
-  { path, seed, args, context }: CheckOptions,
+  { path, seed, firstStage, args, context }: CheckOptions,
   signal: AbortSignal,
 ): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
   const { out, env } = context;
@@ -134,8 +144,8 @@ async function checkAndPrint(
     activity = `Checking stage ${stage} of 4, ${STAGE_NAMES[stage]}`;
   };
   try {
-    const { files, ...result } = await runLab(path, { seed, signal, onProgress });
-    const { link, problem } = await tryWriteFailurePage(result, path);
+    const { files, ...result } = await runLab(path, { seed, firstStage, signal, onProgress });
+    const { link, problem } = await updateFailurePage(result, path);
     progress.clear();
     if (args.has('json')) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
@@ -144,7 +154,7 @@ async function checkAndPrint(
       out.write(formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }));
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
-    if (problem !== undefined) context.err.line(`This run cannot be shown in a browser: ${problem}`);
+    if (problem !== undefined) context.err.line(problem);
     return { ...result, files };
   } catch (error) {
     progress.clear();
@@ -156,14 +166,16 @@ async function checkAndPrint(
 }
 
 /**
- * Writes the web page that shows a failed run step by step, and returns its link. An error, such as a read-only directory, is
- * returned as `problem` instead of thrown, because the report is useful without the page.
+ * Writes the web page that shows a failed run step by step, and returns its link. If no run has failed, it deletes the old page. An
+ * error, such as a read-only directory, is returned as `problem` instead of thrown, because the report is useful without the page.
  */
-async function tryWriteFailurePage({ outcome }: LabResult, path: string): Promise<{ link?: string; problem?: string }> {
-  if (outcome.kind !== 'failed' || outcome.failure.steps.length === 0) return {};
+async function updateFailurePage({ outcome }: LabResult, path: string): Promise<{ link?: string; problem?: string }> {
   try {
+    if (outcome.kind === 'passed' || outcome.kind === 'untested') await deleteFailurePage(path);
+    if (outcome.kind !== 'failed' || outcome.failure.steps.length === 0) return {};
     return { link: await writeFailurePage(outcome.failure, path) };
   } catch (error) {
-    return { problem: getErrorMessage(error) };
+    const text = outcome.kind === 'failed' ? 'This run cannot be shown in a browser' : 'The old failure page remains';
+    return { problem: `${text}: ${getErrorMessage(error)}` };
   }
 }

@@ -4,8 +4,7 @@
  */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import type { LinkedFailure } from './failure-link.ts';
-import type { NodeState, SentMessage } from './protocol.ts';
+import type { EmbeddedFailure, NodeState, SentMessage } from './protocol.ts';
 import { formatValue } from './report-text.ts';
 
 /**
@@ -18,15 +17,15 @@ const PENDING_MESSAGES_MAX = 40;
 
 /**
  * Returns the position of the last frame, counted in steps. The final state gets an extra frame if it differs from the state
- * after the last step. That happens if the link omits later steps, or if nodes go down after the last step.
+ * after the last step. That happens if the page omits later steps, or if nodes go down after the last step.
  */
-export function findLastPosition({ steps, stepCount, end }: LinkedFailure): number {
+export function findLastPosition({ steps, stepCount, end }: EmbeddedFailure): number {
   const goesDownLater = steps.at(-1)?.atMs === undefined && end.some(({ isDown }) => isDown);
   return steps.length + Number(stepCount > steps.length || goesDownLater);
 }
 
 /** Returns a frame for the start and for each step. A restart is preceded by an extra frame in which the node is down. */
-export function createTrace(failure: LinkedFailure): Trace {
+export function createTrace(failure: EmbeddedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
   const servers = new Map([...end, ...start].map(({ node, state }) => [node, createServerState(node, state)]));

@@ -1,6 +1,6 @@
 /**
  * The plain data that the parts of the lab exchange. A student's node is a function from events to effects. Events, effects and
- * results can all be encoded as JSON, so they can be sent through a pipe or stored in a URL. Any string in them may come from the
+ * results can all be encoded as JSON, so they can be sent through a pipe or stored in a page. Any string in them may come from the
  * student's code, and is never treated as markup.
  */
 
@@ -77,7 +77,8 @@ export interface StudentProgram {
 }
 
 /** A stage of the exercise: 1 is election, 2 is replication, 3 is commit and apply, and 4 is crash and restart. */
-export type Stage = 1 | 2 | 3 | 4;
+export type Stage = (typeof STAGES)[number];
+export const STAGES = [1, 2, 3, 4] as const;
 
 /** A message of a failing run. Its id is unique in the run. */
 export interface SentMessage {
@@ -134,9 +135,14 @@ export interface Failure {
    * text never reveals the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
-  /** The rules of Figure 2 that the student should read again. The name `reread` is part of `--json` and of shared links. */
+  /** The rules of Figure 2 that the student should read again. The name `reread` is part of `--json`. */
   readonly reread: readonly string[];
   readonly error?: CodeError;
+}
+
+/** A failure as it is stored in a failure page. `stepCount` includes the steps that were cut off the end of `steps`. */
+export interface EmbeddedFailure extends Failure {
+  readonly stepCount: number;
 }
 
 /** Describes behaviour that deviates from Figure 2, but did no harm in any run. */
@@ -146,17 +152,39 @@ export interface Note {
   readonly reread: string;
 }
 
+/** What happened in the runs of a stage, not counting their fault-free phases. */
+export interface Situations {
+  readonly electionsWon: number;
+  /** The number of terms that had more than one candidate. */
+  readonly contestedTerms: number;
+  /** The number of entries in the longest log. */
+  readonly longestLog: number;
+  /** How often a running node deleted or replaced entries. */
+  readonly logsRepaired: number;
+  /** How often a leader committed an entry of an earlier term. */
+  readonly commitsAcrossTerms: number;
+  /** How often a node that had a vote or a log was restarted, and sent a message afterwards. */
+  readonly restartsWithState: number;
+}
+
+/** A stage in which no violation was found, with its number of runs and the faults that were injected in those runs. */
+export interface StageResult {
+  readonly stage: Stage;
+  readonly runs: number;
+  readonly faults: readonly string[];
+  readonly situations: Situations;
+}
+
 export interface LabResult {
   readonly seed: number;
-  /** The stages that passed, each with its number of runs and the faults that were injected in those runs. */
-  readonly passed: readonly {
-    readonly stage: Stage;
-    readonly runs: number;
-    readonly faults: readonly string[];
-  }[];
+  readonly passed: readonly StageResult[];
+  /** The stages whose runs reached too few situations for a pass. */
+  readonly untested: readonly (StageResult & { readonly reason: string })[];
   readonly notes: readonly Note[];
   readonly outcome:
     | { readonly kind: 'passed' }
+    /** No stage has failed, but at least one is in `untested`. */
+    | { readonly kind: 'untested' }
     | { readonly kind: 'failed'; readonly failure: Failure }
     /** The code failed before the first step of a run. */
     | { readonly kind: 'error'; readonly error: CodeError };

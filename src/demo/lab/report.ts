@@ -4,8 +4,9 @@
  */
 import { formatCount, formatTable } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
-import type { CodeError, Failure, LabResult, Stage } from './protocol.ts';
+import type { CodeError, Failure, LabResult, Stage, StageResult } from './protocol.ts';
 import { formatLog, type Line, wrapLine } from './report-text.ts';
+import { formatSituations } from './situations.ts';
 
 export interface ReportOptions {
   /** The number of columns, at least 80. */
@@ -13,7 +14,7 @@ export interface ReportOptions {
   readonly isColored: boolean;
 }
 
-/** The names of the stages, which are checked in this order. */
+/** The names of the stages. */
 export const STAGE_NAMES: Readonly<Record<Stage, string>> = {
   1: 'election',
   2: 'replication',
@@ -41,17 +42,24 @@ const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
 const BLANK_LINE: Line = { text: '' };
 
 /** Returns the report as lines that each end with a line break. It has no control characters from the student's code. */
-export function formatReport({ seed, passed, notes, outcome }: LabResult, options: ReportOptions): string {
+export function formatReport({ seed, passed, untested, notes, outcome }: LabResult, options: ReportOptions): string {
   const { width, isColored } = options;
   const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));
-  const lines = [...wrap(passed.map(describePass))];
+  const stages = [...passed, ...untested].toSorted((a, b) => a.stage - b.stage);
+  const lines = [...wrap(stages.map(describeStage))];
   switch (outcome.kind) {
     case 'passed': {
       const runCountText = formatCount(
         passed.reduce((sum, stage) => sum + stage.runs, 0),
         'run',
       );
-      const text = `No violation was found in ${runCountText} with seed ${seed}. That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      const faultsText = stages.at(-1)?.faults.join(', ');
+      const text = `No violation was found in ${runCountText} with ${faultsText} (seed ${seed}). That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      lines.push(...wrap([BLANK_LINE, { text }]));
+      break;
+    }
+    case 'untested': {
+      const text = 'No violation was found, but too little happened in the runs to tell whether the node is correct.';
       lines.push(...wrap([BLANK_LINE, { text }]));
       break;
     }
@@ -78,9 +86,10 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
     .join('');
 }
 
-function describePass({ stage, runs, faults }: LabResult['passed'][number]): Line {
-  const faultsText = faults.length > 0 ? `with ${faults.join(', ')}` : 'without faults';
-  const text = `Stage ${stage}, ${STAGE_NAMES[stage]}: passed ${formatCount(runs, 'run')} ${faultsText}.`;
+function describeStage({ stage, runs, situations, reason }: StageResult & { readonly reason?: string }): Line {
+  const title = `Stage ${stage}, ${STAGE_NAMES[stage]}`;
+  if (reason !== undefined) return { margin: '? ', text: `${title}: not tested. ${reason}`, style: 'failed' };
+  const text = `${title}: passed ${formatCount(runs, 'run')} with ${formatSituations(stage, situations)}.`;
   return { margin: '✓ ', text, style: 'passed' };
 }
 

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { truncateAndSanitize } from './code-error.ts';
-import type { CodeError, LabResult } from './protocol.ts';
+import type { CodeError, LabResult, Stage } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
 export const HEAP_MIB_MAX = 256;
@@ -45,6 +45,8 @@ const TOTAL_TIMEOUT_ERROR: CodeError = {
 
 export interface LabOptions {
   readonly seed: number;
+  /** This stage is checked before the others. */
+  readonly firstStage?: Stage | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -57,13 +59,14 @@ export interface LabOptions {
  */
 export async function runLab(
   path: string,
-  { seed, signal, onProgress }: LabOptions,
+  { seed, firstStage = 1, signal, onProgress }: LabOptions,
 ): Promise<LabResult & { readonly files: readonly string[] }> {
   signal?.throwIfAborted();
-  const worker = startWorker(path, seed);
+  const worker = startWorker(path, seed, firstStage);
   const files = new Set([resolve(path)]);
   let result: LabResult | undefined;
   let passed: LabResult['passed'] = [];
+  let untested: LabResult['untested'] = [];
   let exceededLimit: CodeError | undefined;
   let slowLoopLocation: CodeError['location'];
   let stderr = '';
@@ -89,7 +92,7 @@ export async function runLab(
       case 'file':
         return void files.add(report.path);
       case 'progress':
-        passed = report.progress.passed;
+        ({ passed, untested } = report.progress);
         return onProgress?.(report.progress);
       case 'heartbeat':
         slowLoopLocation = report.loop;
@@ -120,12 +123,12 @@ export async function runLab(
     ...(exceededLimit ?? explainExit(stderr)),
   };
   return {
-    ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
+    ...(result ?? { seed, passed, untested, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
   };
 }
 
-function startWorker(path: string, seed: number): ChildProcessByStdio<null, Readable, Readable> {
+function startWorker(path: string, seed: number, firstStage: Stage): ChildProcessByStdio<null, Readable, Readable> {
   const program = fileURLToPath(resolvePackageFile('#workers/lab'));
   return spawn(
     process.execPath,
@@ -136,6 +139,7 @@ function startWorker(path: string, seed: number): ChildProcessByStdio<null, Read
       program,
       resolve(path),
       String(seed),
+      String(firstStage),
     ],
     { stdio: ['ignore', 'pipe', 'pipe'] },
   );

@@ -3,12 +3,14 @@ import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
 import { diagnose } from './diagnose.ts';
+import { hideUnknownMatchIndex } from './match-index.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
-import type { Failure, LabResult, StudentProgram, SentMessage, Stage } from './protocol.ts';
+import type { Failure, LabResult, StudentProgram, SentMessage, Stage, StageResult } from './protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
-import { type FailedRun, type RunSetup, playRun, replayWithPrints, shrink } from './shrink.ts';
+import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './simulation.ts';
+import { NO_SITUATIONS, addSituations, explainShortfall } from './situations.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
@@ -35,21 +37,28 @@ export interface CheckOptions {
   readonly seed: number;
   /** Reports the first failing run as it is, without shrinking. The verdict is the same, but the report is hard to read. */
   readonly isVerdictOnly?: boolean;
-  /** This callback runs whenever a stage begins, and receives the stages that have passed so far. */
-  readonly onProgress?: (progress: { readonly stage: Stage; readonly passed: LabResult['passed'] }) => void;
+  /** This stage is checked before the others, which keep their order. */
+  readonly firstStage?: Stage | undefined;
+  /** This callback runs whenever a stage begins, and receives the stages that have ended so far. */
+  readonly onProgress?: (progress: { readonly stage: Stage } & Pick<LabResult, 'passed' | 'untested'>) => void;
 }
 
-/** Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report. */
+/**
+ * Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report.
+ * @param onAttackEnd receives the steps that the adversary has chosen
+ */
 function playNumberedRun(
   setup: RunSetup,
   runNumber: number,
   persistenceChecker: PersistenceChecker | undefined,
+  onAttackEnd: (steps: readonly Step[]) => void,
 ): FailedRun | undefined {
   return playRun(setup, (simulation) => {
     const random = new Random(`${setup.seed}/adversary`);
     if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
     const adversary = new Adversary(simulation, random, persistenceChecker);
     adversary.runLeadershipPeriods(1 + (runNumber % LEADERSHIP_PERIODS_MAX));
+    onAttackEnd(simulation.steps);
     return runNumber % FAULT_FREE_RUN_INTERVAL === 0
       ? adversary.planFaultFreePhase()
       : adversary.planPhaseWithDivergedLogs();
@@ -66,7 +75,7 @@ function scoreRun({ actions, faultFreePlan }: FailedRun): number {
 
 function findShortest(runs: readonly FailedRun[]): FailedRun {
   return at(
-    runs.map(shrink).toSorted((a, b) => scoreRun(a) - scoreRun(b)),
+    runs.map((run) => shrink(replayWithAllChecks(run))).toSorted((a, b) => scoreRun(a) - scoreRun(b)),
     0,
   );
 }
@@ -121,16 +130,22 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
  * const { outcome } = checkProgram(program, { seed: 1 });
  * if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
-export function checkProgram(program: StudentProgram, { seed, isVerdictOnly, onProgress }: CheckOptions): LabResult {
-  const passed: LabResult['passed'][number][] = [];
+export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {
+  const { seed, firstStage, isVerdictOnly, onProgress } = options;
+  const passed: StageResult[] = [];
+  const untested: LabResult['untested'][number][] = [];
   const persistenceChecker = new PersistenceChecker();
-  program.setMuted?.(true);
-  for (const { stage, sizes, runCounts } of STAGE_PLANS) {
-    onProgress?.({ stage, passed: [...passed] });
+  loadedProgram.setMuted?.(true);
+  const program = hideUnknownMatchIndex(loadedProgram);
+  const plans = STAGE_PLANS.toSorted((a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage));
+  for (const { stage, sizes, runCounts } of plans) {
+    onProgress?.({ stage, passed: [...passed], untested: [...untested] });
     let runCount = 0;
+    let situations = NO_SITUATIONS;
+    const countSituations = (steps: readonly Step[]): void => void (situations = addSituations(situations, steps));
     for (const [position, clusterSize] of sizes.entries()) {
       const getPlannedRunCount = (): number =>
-        at(runCounts, position) * (persistenceChecker.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+        at(runCounts, position) * (stage === 4 && persistenceChecker.note !== undefined ? UNPERSISTED_RUNS_FACTOR : 1);
       const failedRuns: FailedRun[] = [];
       for (
         let runNumber = 0;
@@ -138,7 +153,7 @@ export function checkProgram(program: StudentProgram, { seed, isVerdictOnly, onP
         runNumber++, runCount++
       ) {
         const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}/${runNumber}` };
-        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistenceChecker : undefined);
+        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistenceChecker : undefined, countSituations);
         if (run !== undefined) failedRuns.push(run);
         if (run !== undefined && (isVerdictOnly || run.actions.length === 0)) break;
       }
@@ -148,21 +163,22 @@ export function checkProgram(program: StudentProgram, { seed, isVerdictOnly, onP
       );
       // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
-        return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
+        return { seed, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
       // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed, and if
       // the failure does not concern the same rule.
-      const notes = (passed.length > 0 ? findNotes(program) : []).filter(
+      const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
         ({ reread }) => !failure.reread.includes(reread),
       );
-      return { seed, passed, notes, outcome: { kind: 'failed', failure } };
+      return { seed, passed, untested, notes, outcome: { kind: 'failed', failure } };
     }
-    passed.push({
-      stage,
-      runs: runCount,
-      faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS,
-    });
+    const faults = stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
+    const result = { stage, runs: runCount, faults, situations };
+    const reason = explainShortfall(stage, situations);
+    // The search goes on after a stage that was not tested, because a later stage may still find a violation.
+    if (reason === undefined) passed.push(result);
+    else untested.push({ ...result, reason });
   }
   const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
-  return { seed, passed, notes, outcome: { kind: 'passed' } };
+  return { seed, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
 }

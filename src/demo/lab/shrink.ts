@@ -16,6 +16,8 @@ const PAIR_REMOVAL_ACTIONS_MAX = 40;
 export interface RunSetup {
   readonly program: StudentProgram;
   readonly stage: Stage;
+  /** The stage whose safety properties are checked. The default is `stage`. */
+  readonly safetyStage?: Stage;
   readonly clusterSize: number;
   readonly seed: string;
 }
@@ -38,7 +40,7 @@ export function playRun(
   setup: RunSetup,
   play: (simulation: LabSimulation) => FaultFreePlan | undefined,
 ): FailedRun | undefined {
-  const simulation = new LabSimulation(setup.program, setup.clusterSize, setup.stage);
+  const simulation = new LabSimulation(setup.program, setup.clusterSize, setup.stage, setup.safetyStage);
   let faultFreePlan: FaultFreePlan | undefined;
   try {
     simulation.start(new Random(setup.seed));
@@ -84,6 +86,14 @@ function replay(
     }
     return faultFreePlan;
   });
+}
+
+/**
+ * Replays a run with the safety checks of all stages, so that it ends at its first violation. What an early stage has found may be
+ * a mere consequence of a violation that only a later stage looks for.
+ */
+export function replayWithAllChecks(run: FailedRun): FailedRun {
+  return replay({ ...run.setup, safetyStage: 4 }, run.actions, run.faultFreePlan) ?? run;
 }
 
 /** Replays a run with the program unmuted, in order to record what the nodes print. */

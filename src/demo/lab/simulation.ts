@@ -114,7 +114,8 @@ export class LabSimulation {
   readonly sentMessages: Message[] = [];
   #commandCount = 0;
 
-  constructor(program: StudentProgram, size: number, stage: Stage) {
+  /** @param safetyStage the stage whose safety properties are checked */
+  constructor(program: StudentProgram, size: number, stage: Stage, safetyStage: Stage = stage) {
     const ids = Array.from({ length: size }, (_, position) => position + 1);
     this.program = program;
     this.stage = stage;
@@ -129,7 +130,7 @@ export class LabSimulation {
       savedState: undefined,
       savedStateAtCrash: undefined,
     }));
-    this.safety = new SafetyChecker(this.nodes, stage);
+    this.safety = new SafetyChecker(this.nodes, safetyStage);
   }
 
   node(id: number): LabNode {

@@ -4,7 +4,7 @@ import { performance } from 'node:perf_hooks';
 import { getErrorCode } from '../../lib/errors.ts';
 import type { Location } from './code-error.ts';
 import { loadProgram } from './load-program.ts';
-import type { CodeError, LabResult, StudentProgram } from './protocol.ts';
+import type { CodeError, LabResult, Stage, StudentProgram } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
@@ -36,7 +36,7 @@ export type WorkerReport =
   | { readonly kind: 'result'; readonly result: LabResult };
 
 /** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
-export function runWorker(path: string, seed: number): void {
+export function runWorker(path: string, seed: number, firstStage: Stage | undefined): void {
   let eventStartMs = 0;
   let nextHeartbeatMs = 0;
   let isEventSlow = false;
@@ -69,6 +69,7 @@ export function runWorker(path: string, seed: number): void {
   };
   const result = checkProgram(program, {
     seed,
+    firstStage,
     onProgress: (progress) => sendReport({ kind: 'progress', progress }),
   });
   sendReport({ kind: 'result', result });

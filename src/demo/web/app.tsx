@@ -120,7 +120,7 @@ function isAnswerHidden({ kind, lesson }: Scene, view: PlayerView): boolean {
 }
 
 /** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
-export function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
+function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
   if (errorMessage === '') return <main className="placeholder">Starting the servers…</main>;
   return (
     <main className="placeholder">

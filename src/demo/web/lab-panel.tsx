@@ -2,16 +2,15 @@
 import type { ReactNode } from 'react';
 import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';
-import type { LinkedFailure } from '../lab/failure-link.ts';
 
-import type { CodeError, SentMessage, FailureStep } from '../lab/protocol.ts';
+import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../lab/protocol.ts';
 import { formatMessage } from '../lab/report-text.ts';
 import { formatServers } from '../lessons/diagram-steps.ts';
 
 import { Prose } from './prose.tsx';
 
 interface LabPanelProps {
-  readonly failure: LinkedFailure;
+  readonly failure: EmbeddedFailure;
 
   /** The position that is shown, counted in steps from the start of the run. */
   readonly position: number;

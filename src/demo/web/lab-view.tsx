@@ -4,7 +4,7 @@
  */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../sim/time-travel/trace.ts';
-import type { LinkedFailure } from '../lab/failure-link.ts';
+import type { EmbeddedFailure } from '../lab/protocol.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../lab/failure-trace.ts';
 import { findServer, readHistory } from '../lessons/run-history.ts';
 import type { DiagramContent } from '../lessons/diagram-content.ts';
@@ -30,7 +30,7 @@ const DIAGRAM_ENTRIES_MAX = 12;
  * Shows a failing run, initially as a space-time diagram and at the end of the run. A position is the number of steps executed so
  * far: 0 is the start, and 1 is after the first step.
  */
-export function LabView({ failure }: { readonly failure: LinkedFailure }): ReactNode {
+export function LabView({ failure }: { readonly failure: EmbeddedFailure }): ReactNode {
   const trace = useMemo(() => createTrace(failure), [failure]);
   const lastPosition = useMemo(() => findLastPosition(failure), [failure]);
   const [position, setPosition] = useState(lastPosition);
@@ -97,7 +97,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
   );
 }
 
-function formatPosition({ steps }: LinkedFailure, position: number): string {
+function formatPosition({ steps }: EmbeddedFailure, position: number): string {
   return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
 }
 
@@ -146,7 +146,7 @@ function ClusterPane(props: {
  * step that the lab reports as the cause. `buildDiagramContent` is not used because it interprets messages, and the student's message
  * format is unknown.
  */
-function createDiagram(failure: LinkedFailure, trace: Trace, position: number): DiagramContent {
+function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number): DiagramContent {
   const { property, definition, steps, cause, index, error } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
   const { deliveries, events } = history;

@@ -1,9 +1,7 @@
 /** Starts the page, and connects the player to the browser's URL, animation frames and input events. */
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
-import { getErrorMessage } from '../../lib/errors.ts';
-import { isFailureFragment, parseFailureFragment } from '../lab/failure-link.ts';
-import { App, Placeholder } from './app.tsx';
+import { App } from './app.tsx';
 import { isTeacherUrl, TeacherView } from './classroom.tsx';
 import { LabView } from './lab-view.tsx';
 import { Player } from './player.ts';
@@ -13,9 +11,7 @@ const root = createRoot(rootElement);
 const player = new Player();
 let isAnimating = false;
 
-/**
- * Returns the fragment of the URL. In an HTML file that the lab has generated, the `data-address` attribute provides a default.
- */
+/** Returns the fragment of the URL. In a page from the classroom server, the `data-address` attribute provides a default. */
 function readFragment(): string {
   // Some chat programs escape the characters of a fragment.
   const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');
@@ -29,19 +25,16 @@ function openCurrentUrl(): void {
     return;
   }
   const fragment = readFragment();
-  if (isFailureFragment(fragment)) return void openFailure(fragment);
+  // The lab embeds a failing run in a copy of this page.
+  const failureJson = rootElement.getAttribute('data-failure');
+  if (failureJson !== null && fragment === '') {
+    player.setPlaying(false);
+    root.render(<LabView failure={JSON.parse(failureJson)} />);
+    return;
+  }
   root.render(<App player={player} />);
   void player.open(fragment, !matchMedia('(prefers-reduced-motion: reduce)').matches);
   scrollTo(0, 0);
-}
-
-async function openFailure(fragment: string): Promise<void> {
-  player.setPlaying(false);
-  const content = await parseFailureFragment(fragment).then(
-    (failure) => <LabView key={fragment} failure={failure} />,
-    (error: unknown) => <Placeholder errorMessage={getErrorMessage(error)} />,
-  );
-  if (fragment === readFragment()) root.render(content);
 }
 
 /** Requests animation frames for as long as the player is playing. */

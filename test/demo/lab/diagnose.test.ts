@@ -7,11 +7,15 @@ import { diagnose } from '../../../src/demo/lab/diagnose.ts';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { checkLiveness } from '../../../src/demo/lab/liveness.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
+import { hideUnknownMatchIndex } from '../../../src/demo/lab/match-index.ts';
 import { findNotes } from '../../../src/demo/lab/notes.ts';
+import { PersistenceChecker } from '../../../src/demo/lab/persistence.ts';
 import { Violation } from '../../../src/demo/lab/safety.ts';
 import { LabSimulation } from '../../../src/demo/lab/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
+import { type Edit, SOLUTIONS, applyEdit, createOutboxEdits, readSource, withFixture } from './fixtures.ts';
+import { writeFiles } from './student-files.ts';
+import { checkFixture } from './verdicts.ts';
 
 const TIMEOUT_CODE = '150 + 150 * this.io.random()';
 const BECOME_FOLLOWER_CODE = "this.role = 'follower'; this.resetTimer();";
@@ -38,7 +42,12 @@ test.for<[string, Edit, RegExp, string]>([
   ['the majority is too large', ['+ 1) / 2', '+ 1) / 2 + 2'], /2 of 3 nodes .* stays a candidate/, RULES.majority],
   ['the timeout is fixed', [TIMEOUT_CODE, '200'], /together, every 200 ms/, RULES.splitVote],
   ['the timeout is too short', [TIMEOUT_CODE, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
-  ['heartbeats stop', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
+  [
+    'heartbeats stop',
+    ["this.io.setTimer('heartbeat', 50);", ''],
+    /hears nothing from n\d for .* timer "election"/,
+    RULES.heartbeat,
+  ],
   [
     'heartbeats do not reset the election timer',
     [BECOME_FOLLOWER_CODE, "this.role = 'follower';"],
@@ -100,3 +109,60 @@ test.for(SOLUTIONS.filter(({ name }) => ['reference', 'ticking', 'batching', 'ze
     expect(await withFixture(solution, (path) => findNotes(loadProgram(path)))).toEqual([]);
   },
 );
+
+const RETRY_EDITS: readonly Edit[] = [
+  [
+    'const lastLogIndex = this.lastIndex;',
+    "this.ask(); } ask() { this.io.setTimer('retry', 50); const lastLogIndex = this.lastIndex;",
+  ],
+  [
+    'else this.startElection();',
+    "else if (name !== 'retry') this.startElection(); else if (this.role === 'candidate') this.ask();",
+  ],
+];
+
+test.for<[string, readonly Edit[]]>([
+  ['repeats its vote requests', RETRY_EDITS],
+  ['sends from a timer', createOutboxEdits(1)],
+  ['restarts the timer that sends at every message', [...createOutboxEdits(5), ['=== 1 && io', '> 0 && io']]],
+])('reports no note for a correct node that %s', async ([name, edits]) => {
+  expect(await withFixture({ name, edits }, (path) => findNotes(loadProgram(path)))).toEqual([]);
+});
+
+test('a timer that sends queued messages, and then changes and persists the state, gets no note on persistence', async () => {
+  const edits: readonly Edit[] = [
+    ...createOutboxEdits(1),
+    ['this.send(to, m)); else if', 'this.send(to, m)), this.startElection(); else if'],
+  ];
+  await withFixture({ name: '', edits }, (path) => {
+    const simulation = startSimulation(path);
+    const step = simulation.execute({ id: 0, node: 1, trigger: { kind: 'timer' }, randomValue: 0 });
+    const nextStep = simulation.execute({ id: 1, node: 1, trigger: { kind: 'timer' }, randomValue: 0 });
+    expect([step?.state.currentTerm, nextStep?.state.currentTerm, nextStep?.sent.length]).toEqual([1, 2, 2]);
+    const checker = new PersistenceChecker();
+    checker.findStateLoss(simulation, nextStep ?? expect.unreachable());
+    expect(checker.note).toBeUndefined();
+  });
+});
+
+test('a candidate that sends its requests from a timer is not said to send none', async () => {
+  const edits: readonly Edit[] = [...createOutboxEdits(1), [TIMEOUT_CODE, '200']];
+  const { outcome } = await checkFixture({ name: '', edits }, 1);
+  expect(outcome).toMatchObject({ failure: { reread: [RULES.splitVote] } });
+});
+
+test.for([
+  ['by id', 'this.own', true],
+  ['by id minus one, in a long array', 'Array.from({ length: 9 }, (_, i) => this.own[i + 1] ?? 0)', false],
+  ['by position, in a long array', '[...this.io.peers.map((peer) => this.own[peer]), 0, 0, 0]', false],
+  ['as the index after the last match', 'this.own.map((index) => index + 1)', false],
+] as const)('a matchIndex that is kept %s is checked only if the lab understands it', async ([, value, isChecked]) => {
+  const source = readSource({ name: '' }).replaceAll('this.matchIndex', 'this.own');
+  const path = writeFiles(
+    applyEdit(source, ['matchIndex: number[] = [];', `own = []; get matchIndex() { return ${value}; }`]),
+  );
+  const simulation = new LabSimulation(hideUnknownMatchIndex(loadProgram(path)), 3, 3);
+  simulation.start(new Random(1));
+  checkLiveness(simulation, { seed: 1, downNodeIds: [1] });
+  expect(simulation.nodes.some(({ state }) => state.matchIndex !== undefined)).toBe(isChecked);
+});

@@ -61,6 +61,21 @@ export const EMPTY_HEARTBEATS: readonly Edit[] = [
   ],
 ];
 
+/** These edits make the reference solution queue its messages, and send them from a timer after `delayMs`. */
+export function createOutboxEdits(delayMs: number): readonly Edit[] {
+  const send = `(to, m) => void (this.outbox.push([to, m]) === 1 && io.setTimer('send', ${delayMs}))`;
+  return [
+    [
+      'Object.assign(this, saved);',
+      `this.outbox = []; this.send = io.send; this.io = { ...io, send: ${send} }; Object.assign(this, saved);`,
+    ],
+    [
+      "if (name === 'heartbeat')",
+      "if (name === 'send') this.outbox.splice(0).forEach(([to, m]) => this.send(to, m)); else if (name === 'heartbeat')",
+    ],
+  ];
+}
+
 /** Correct nodes, which must pass every stage. */
 export const SOLUTIONS: readonly Fixture[] = [
   { name: 'reference' },

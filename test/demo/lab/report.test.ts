@@ -5,6 +5,7 @@
 import { expect, test } from 'vitest';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { formatReport } from '../../../src/demo/lab/report.ts';
+import { NO_SITUATIONS } from '../../../src/demo/lab/situations.ts';
 import { measureWidth } from '../../../src/demo/tui/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
@@ -61,8 +62,9 @@ function createResult(steps: readonly FailureStep[], overrides: Partial<Failure>
     reread: ['A rule'], // The rules of Figure 2 to read again.
     ...overrides,
   };
-  const passed = [{ stage: 1, runs: 1400, faults: ['partitions'] }] as const;
-  return { seed: 1, passed, notes: [], outcome: { kind: 'failed', failure } };
+  const situations = { ...NO_SITUATIONS, electionsWon: 1200, contestedTerms: 30 };
+  const passed = [{ stage: 1, runs: 1400, faults: ['partitions'], situations }] as const;
+  return { seed: 1, passed, untested: [], notes: [], outcome: { kind: 'failed', failure } };
 }
 
 function format(result: LabResult, width = 80): string {
@@ -82,7 +84,8 @@ test('a failure shows its steps with what they printed, the final state, the cau
   const result = createResult(steps, { cause: { text: 'n3 votes.', node: 3, step: 1 } });
   expect(`\n${format(result)}`).toMatchInlineSnapshot(`
     "
-    ✓ Stage 1, election: passed 1,400 runs with partitions.
+    ✓ Stage 1, election: passed 1,400 runs with 1,200 elections won and 30 contested
+      terms.
     ✗ Stage 2, replication: It did not hold.
       This violates "Some Property": it holds (§5).
 
@@ -137,7 +140,7 @@ test('the report of a long liveness check shows only the steps around the cause 
 
 test('the report of a passing solution says what was checked, and how to check more', () => {
   const text = format({ ...createResult([]), outcome: { kind: 'passed' } });
-  expect(text).toMatch(/passed 1,400 runs with partitions.*--seed 2/s);
+  expect(text).toMatch(/passed 1,400 runs with 1,200 elections won.*with partitions.*--seed 2/s);
   expect(text).not.toMatch(/correct/i);
 });
 

@@ -14,12 +14,13 @@ export function checkFixture(fixture: Fixture, seed: number, isVerdictOnly = fal
 }
 
 export function findCodeError({ outcome }: LabResult): CodeError | undefined {
-  if (outcome.kind === 'passed') return undefined;
+  if (outcome.kind === 'passed' || outcome.kind === 'untested') return undefined;
   return outcome.kind === 'error' ? outcome.error : outcome.failure.error;
 }
 
 /** Returns one line, such as `stage 1: Election Safety`. */
-export function summarizeResult({ outcome, notes }: LabResult): string {
+export function summarizeResult({ outcome, notes, untested }: LabResult): string {
+  if (outcome.kind === 'untested') return `not tested: stage ${untested.map(({ stage }) => stage).join(', ')}`;
   if (outcome.kind === 'passed') return notes.length === 0 ? 'passed' : 'passed with a note';
   if (outcome.kind === 'error') return `${outcome.error.kind}: ${outcome.error.message}`;
   return `stage ${outcome.failure.stage}: ${outcome.failure.property}`;
@@ -30,7 +31,8 @@ export function summarizeResult({ outcome, notes }: LabResult): string {
  * the code from loading does not count.
  */
 export function isBugFound(bug: Bug, result: LabResult): boolean {
-  const hasFailedByExpectedStage = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
+  const hasFailedByExpectedStage =
+    ['failed', 'error'].includes(result.outcome.kind) && result.passed.length + result.untested.length < bug.stage;
   const errorKind = findCodeError(result)?.kind;
   // A Raft mistake, such as a wrong index, may cause an exception before it violates a property. That counts as found too,
   // provided that the node has passed at least one stage.

@@ -3,7 +3,6 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { createFailureFragment } from '../../../src/demo/lab/failure-link.ts';
 import { writeFailurePage } from '../../../src/demo/lab/failure-page.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
@@ -189,7 +188,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       assert(outcome.kind === 'failed', 'The node votes twice');
       return [await openPage(new URL(await writeFailurePage(outcome.failure, path))), outcome.failure] as const;
     });
-    const { steps, text, cause, reread, end } = failure;
+    const { steps, text, cause, reread } = failure;
     await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
     for (const part of ['your own node', text, defined(cause, 'cause').text, ...reread])
       expect(await page.textContent('.app')).toContain(part.replaceAll('`', ''));
@@ -208,21 +207,6 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.keyboard.press('m');
     await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
     expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
-
-    // A crafted URL may contain arbitrary numbers, and steps that refer to nodes or messages that do not exist.
-    const state = { ...at(end, 0).state, commitIndex: 1e300, currentTerm: -0.5 };
-    const invalidStep = { ...at(steps, steps.length - 1), node: 9, state };
-    const fragment = await createFailureFragment({
-      ...failure,
-      index: 1e300,
-      start: [],
-      steps: [invalidStep],
-    });
-    await page.goto(`${PAGE.href}#${fragment}`);
-    await click(page, 'Show cluster');
-    await page.getByText('n9 receives a message').waitFor();
-    await page.goto(`${PAGE.href}#${fragment.slice(0, -20)}`);
-    await page.getByRole('alert').getByText('incomplete').waitFor();
   });
 
   test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {

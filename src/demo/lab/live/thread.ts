@@ -116,7 +116,8 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
       writeFileSync(`${stateFile}.new`, `${JSON.stringify({ cause })}\n${saved.json}`);
       renameSync(`${stateFile}.new`, stateFile);
     }
-    const { log, ...fields } = newState;
+    // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see match-index.ts).
+    const { log, matchIndex: _, ...fields } = newState;
     const keptCount = countCommonEntries(state?.log ?? [], log);
     const shownEffects = effects.filter((effect) => effect.kind === 'apply' || effect.kind === 'print');
     const isStart = event.kind === 'start';
