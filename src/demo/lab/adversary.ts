@@ -19,8 +19,8 @@ const PROBABILITIES = [0, 0.1, 0.3, 0.6];
 /** An exchange ends after this many messages, and a few more for each entry, because a leader may send one entry at a time. */
 const MESSAGES_PER_EXCHANGE_MAX = 30;
 const MESSAGES_PER_ENTRY = 4;
-/** Some mistakes do no harm in a short log. In this share of the runs, clients therefore send bursts of commands. */
-const LONG_RUN_PROBABILITY = 0.2;
+/** Some mistakes do no harm in a short log. In this share of each stage's runs, clients send bursts of commands. */
+const LONG_RUN_PROBABILITIES = { 1: 0, 2: 0.1, 3: 0.2, 4: 0.05 } as const;
 /** Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost less. */
 const BURST_SIZES = [8, 12, 12, 24, 24, 48, 48, 96];
 const LOG_ENTRIES_MAX = 100;
@@ -76,7 +76,7 @@ export class Adversary {
       redelivery: random.pick([0, 0.3, 0.9]),
       messageLoss: random.pick(PROBABILITIES) / 3,
     };
-    this.#burstSize = simulation.stage > 1 && random.chance(LONG_RUN_PROBABILITY) ? random.pick(BURST_SIZES) : 0;
+    this.#burstSize = random.chance(LONG_RUN_PROBABILITIES[simulation.stage]) ? random.pick(BURST_SIZES) : 0;
     this.#responseTimeMs = (measureTimeouts(simulation.program)?.shortestMs ?? 0) / 2;
     this.#isTicking = [...simulation.node(1).timers.values()].some((dueMs) => dueMs <= this.#responseTimeMs);
   }

@@ -154,6 +154,17 @@ const LOG_BUGS: readonly Bug[] = [
   },
   { name: 'Figure 8', stage: 3, edits: [[' && this.log[n].term === this.currentTerm', '']] },
   {
+    name: 'entries beyond a batch of 32 counted as stored',
+    stage: 2,
+    edits: [
+      [
+        'this.log.slice(prevLogIndex + 1),',
+        'this.log.slice(prevLogIndex + 1, prevLogIndex + 33), last: this.lastIndex,',
+      ],
+      ['this.reply(from, true, index)', 'this.reply(from, true, m.last)'],
+    ],
+  },
+  {
     name: 'applies twice',
     stage: 3,
     edits: [

@@ -20,6 +20,7 @@ const SAMPLE: ReadonlySet<string> = new Set([
   'commits beyond the last new entry',
   'matchIndex kept from an earlier term',
   'Figure 8',
+  'entries beyond a batch of 32 counted as stored',
   'applies twice',
   'replies, then persists',
   'hurried: own vote and new term not persisted',

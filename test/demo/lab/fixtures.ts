@@ -80,6 +80,16 @@ export function createOutboxEdits(delayMs: number): readonly Edit[] {
 export const SOLUTIONS: readonly Fixture[] = [
   { name: 'reference' },
   { name: 'empty heartbeats', edits: EMPTY_HEARTBEATS },
+  {
+    // A candidate that has given up cannot win in its term, so its vote for itself no longer counts.
+    name: 'defeated candidate takes back its vote',
+    edits: [
+      [
+        "this.role = 'follower'; this.resetTimer();",
+        "if (this.role === 'candidate') this.votedFor = null; this.save(); this.role = 'follower'; this.resetTimer();",
+      ],
+    ],
+  },
   { name: 'ticking', file: 'ticking.ts' },
   { name: 'batching', file: 'batching.ts' },
   { name: 'hurried', file: 'hurried.ts' },

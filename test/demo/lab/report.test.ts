@@ -171,3 +171,24 @@ test.each([80, 100])(
     expect(lines.join('')).toContain('xEND');
   },
 );
+
+test('a burst of commands and the routine steps of a very long run take one row each', () => {
+  const election = createElection(1, 1);
+  const { state } = election[2];
+  const log = Array.from({ length: 20 }, (_, i) => ({ term: 1, command: `c${i}` }));
+  const idleStep = { node: 1, state: { ...state, log }, sent: [], applied: [], printed: [] };
+  const commands = log.map(({ command }, i): FailureStep => ({
+    ...idleStep,
+    input: { kind: 'command', command },
+    state: { ...state, log: log.slice(0, i + 1) },
+  }));
+  const heartbeats = Array.from({ length: 60 }, (): FailureStep => ({
+    ...idleStep,
+    input: { kind: 'timer', name: 'beat' },
+  }));
+  const cause = { step: 40, text: 'This step is wrong.' };
+  const report = format(createResult([...election, ...commands, ...heartbeats], { cause })).replaceAll('\u00a0', ' ');
+  expect(report).toMatch(/4–23 .* 20 × command\n.*→ n1: log \[c0¹ .* … /);
+  expect(report).toMatch(/24–40 .* 17 × timer "beat"\n *» 41 /);
+  expect(report).toMatch(/42–78 .* 37 × timer "beat"\n *79 /);
+});
