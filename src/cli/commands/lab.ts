@@ -2,17 +2,21 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
+import { LiveSource } from '../../demo/lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../demo/lab/protocol.ts';
-import { formatReport, STAGE_NAMES } from '../../demo/lab/report.ts';
+import { formatReport, type ReportOptions, STAGE_NAMES } from '../../demo/lab/report.ts';
 import { runLab } from '../../demo/lab/run-lab.ts';
 import { SKELETON } from '../../demo/lab/skeleton.ts';
+import { createLinePrinter } from '../../demo/tui/plain.ts';
+import { withAlternateScreen } from '../../demo/tui/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
+import { sanitize } from '../../lib/text.ts';
 import { type Args, checkActionArgs } from '../args.ts';
 import { type CliCommand, type Context, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { SaveWatcher } from '../save-watcher.ts';
-import { watchForStop } from '../show-cluster.ts';
+import { chooseOutputMode, watchForStop } from '../show-cluster.ts';
 
 const DEFAULT_FILE = 'raft.ts';
 const SEED_RANGE = { min: 0, max: 999_999_999 };
@@ -24,11 +28,12 @@ const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 /** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
 export const command: CliCommand = {
   name: 'lab',
-  positionals: ['[init]', '[FILE]'],
+  positionals: ['[init|run]', '[FILE]'],
   description: [
     `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
     '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
     'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
+    'run [FILE]: starts five of your nodes for real, in worker threads, and shows them in the dashboard of "oxide-kv demo". Stage 1 is enough: crash the leader with c, and watch your election. Press w to send commands. Without a terminal, it prints events as lines. It exits with 1 if it saw a violation or an error in your code.',
   ],
   options: {
     '--once': 'Check once and exit, also in a terminal',
@@ -38,20 +43,24 @@ export const command: CliCommand = {
   examples: {
     'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}`,
     'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
+    'oxide-kv lab run': `Run five nodes of ${DEFAULT_FILE} in the dashboard`,
     'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
     'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
   },
   async run(args, context) {
     if (args.positional(0) === 'init') return writeSkeleton(args, context);
-    if (args.positionals.length > 1)
-      throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init, or give one FILE');
-    const path = args.positionals[0] ?? DEFAULT_FILE;
+    const isLive = args.positional(0) === 'run';
+    if (isLive) checkActionArgs(args, 'lab run', 2, ['once', 'seed', 'json']);
+    else if (args.positionals.length > 1)
+      throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init or run, or give one FILE');
+    const path = args.positionals[isLive ? 1 : 0] ?? DEFAULT_FILE;
     const seed = args.integer('seed', SEED_RANGE, 1);
     if (!existsSync(path))
       throw new UsageError(
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
       );
+    if (isLive) return await runLive(path, args, context);
     const stopController = new AbortController();
     const { stopped, release } = watchForStop(context);
     void stopped.then(() => stopController.abort());
@@ -75,7 +84,7 @@ export const command: CliCommand = {
 function writeSkeleton(args: Args, context: Context): number {
   checkActionArgs(args, 'lab init', 2, ['once', 'seed']);
   const file = args.positionals[1] ?? DEFAULT_FILE;
-  const checkCommand = file === DEFAULT_FILE ? 'oxide-kv lab' : `oxide-kv lab ${file}`;
+  const checkCommand = formatLabCommand('lab', file);
   try {
     writeFileSync(file, SKELETON, { flag: 'wx' });
   } catch (error) {
@@ -86,6 +95,56 @@ function writeSkeleton(args: Args, context: Context): number {
     throw new CommandError('storage_failed', message, { cause: error });
   }
   return reportSuccess(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
+}
+
+/** Shows five of the student's nodes until the user quits or the code fails, and then prints what was seen. */
+async function runLive(path: string, args: Args, context: Context): Promise<number> {
+  const { out, err } = context;
+  const output = chooseOutputMode(args, context);
+  if (output.kind === 'lines' && output.notice !== undefined) err.line(output.notice);
+  const { stopped, release } = watchForStop(context);
+  const printLine = createLinePrinter(out);
+  const source = new LiveSource(path, (event) => {
+    if (output.kind === 'dashboard') source.timeline.addEvent(event);
+    else
+      printLine(`${(event.atMs / 1000).toFixed(3)} ${event.node > 0 ? `n${event.node}` : '-'} ${sanitize(event.text)}`);
+  });
+  const { cluster } = source;
+  const ended = Promise.race([stopped, cluster.ended]);
+  try {
+    if (output.kind === 'dashboard') {
+      await withAlternateScreen(' Your cluster is starting…', async () => {
+        const { runDashboard } = await import('../../demo/tui/dashboard.tsx');
+        const isRunning = await Promise.race([ended.then(() => false), cluster.started.then(() => true)]);
+        // The load waits for the key w, because a node that has only passed stage 1 cannot handle commands.
+        if (isRunning && cluster.view.nodes.length > 0) await runDashboard({ source, stopped: ended, hasLoad: false });
+      });
+    } else await ended;
+  } finally {
+    await cluster.close();
+    release();
+  }
+  const failure = await cluster.ended;
+  const { violation, stepCount } = cluster.view;
+  if (violation !== undefined) out.line(`✗ Your nodes violated "${violation.property}": ${violation.text}`);
+  if (failure !== undefined) {
+    const outcome = { kind: 'error', error: failure.error } as const;
+    out.write(formatReport({ seed: 0, passed: [], untested: [], notes: [], outcome }, getReportOptions(context)));
+  }
+  const isClean = violation === undefined && failure === undefined;
+  out.line(
+    `${isClean && stepCount > 0 ? 'No violation was seen. ' : ''}To search for failing runs: ${formatLabCommand('lab', path)}`,
+  );
+  return isClean ? EXIT.ok : EXIT.failed;
+}
+
+function formatLabCommand(action: 'lab' | 'lab run', path: string): string {
+  return `oxide-kv ${action}${path === DEFAULT_FILE ? '' : ` ${path}`}`;
+}
+
+function getReportOptions({ out, env }: Context): ReportOptions {
+  const width = Math.min(Math.max(out.columns ?? COLUMN_RANGE.max, COLUMN_RANGE.min), COLUMN_RANGE.max);
+  return { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' };
 }
 
 interface CheckOptions {
@@ -132,7 +191,7 @@ async function checkAndPrint(
   { path, seed, firstStage, args, context }: CheckOptions,
   signal: AbortSignal,
 ): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
-  const { out, env } = context;
+  const { out } = context;
   const progress = new ProgressLine(context, args);
   let activity = 'Loading';
   let spinnerFrame = 0;
@@ -150,8 +209,9 @@ async function checkAndPrint(
     if (args.has('json')) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
-      const width = Math.min(Math.max(out.columns ?? COLUMN_RANGE.max, COLUMN_RANGE.min), COLUMN_RANGE.max);
-      out.write(formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }));
+      out.write(formatReport(result, getReportOptions(context)));
+      if (result.passed.length > 0)
+        out.write(`\n  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}\n`);
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(problem);

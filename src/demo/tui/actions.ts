@@ -1,5 +1,5 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
-import type { NodeSummary, DashboardState } from './dashboard-state.ts';
+import type { Controls, NodeSummary, DashboardState } from './dashboard-state.ts';
 import { isVoter } from './queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
@@ -10,17 +10,6 @@ export interface KeyAction {
   readonly label: string;
   readonly help: string;
   readonly toCommands: (context: ActionContext) => readonly string[];
-}
-
-export type HelpRow = readonly [syntax: string, meaning: string];
-
-/** The keys and commands that a source offers. */
-export interface Controls {
-  /** These keys are neither listed nor handled. They are named as on the screen, such as `Enter`. */
-  readonly unavailableKeys: readonly string[];
-  /** The examples that the empty prompt shows. */
-  readonly commandHint: string;
-  readonly commandHelp: readonly HelpRow[];
 }
 
 /**

@@ -5,7 +5,6 @@ import { type ElectionTimer, isLearner } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
 import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { ClusterViewWithTime, TimeView } from '../../sim/time-travel/view.ts';
-import type { Controls } from './actions.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
 import { findNode, isFollowingLeader, isInMinority, isVoter } from './queries.ts';
@@ -38,6 +37,17 @@ export interface DashboardState {
   readonly tour: TourPage | undefined;
 }
 
+export type HelpRow = readonly [syntax: string, meaning: string];
+
+/** The keys and commands that a source offers. */
+export interface Controls {
+  /** These keys are neither listed nor handled. They are named as on the screen, such as `Enter`. */
+  readonly unavailableKeys: readonly string[];
+  /** The examples that the empty prompt shows. */
+  readonly commandHint: string;
+  readonly commandHelp: readonly HelpRow[];
+}
+
 /** What the user has chosen, opened and typed. */
 export interface UiState {
   /** The node that the user chose. While it is undefined, the selection follows the leader. */
@@ -63,6 +73,8 @@ export interface ClusterSummary extends Pick<ClusterView, 'leader' | 'term' | 'r
   readonly verdict: EventText;
   /** A lasting problem, which is explained in the footer. */
   readonly alert: string | undefined;
+  /** The fields of `NodeSummary.progress` that a leader reports. */
+  readonly progressFields: readonly ('matchIndex' | 'nextIndex')[];
   /** `HEALTHY` means that every voter follows the leader. An injected fault counts only once the nodes feel its effect. */
   readonly health: 'HEALTHY' | 'DEGRADED' | 'NO LEADER';
   /** The client address (`host:port`) of a running node, if possible of one that follows the leader. It is empty if the nodes do not listen for clients. */
@@ -89,7 +101,9 @@ export interface NodeSummary {
   readonly votedFor: number;
   /** `commitIndex` and `lastApplied` are volatile. For a node that is not up, they serve only to mark entries as committed. */
   readonly commitIndex: number;
-  readonly lastApplied: number;
+  readonly lastApplied?: number;
+  /** The number of applied commands. It is shown for a node that does not report `lastApplied`. */
+  readonly appliedCount?: number;
   /** The log has the entries from `firstIndex` to `lastIndex`. Earlier ones were compacted into a snapshot. */
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -123,6 +137,7 @@ export function summarizeCluster(
     countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
     verdict: VERDICTS[verdict],
     alert: describeRefusal(nodes, quorum),
+    progressFields: ['matchIndex', 'nextIndex'],
     health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
     leader,
     term,

@@ -20,12 +20,9 @@ const REDRAW_DELAY_MS = 50;
 export interface DashboardOptions {
   readonly source: DashboardSource;
   /** The dashboard ends when this promise settles. */
-  readonly stopped: Promise<void>;
-  /**
-   * Whether the run is a replay. A replay gets no write load, because its recording already contains the writes. The default is
-   * false.
-   */
-  readonly isReplay?: boolean;
+  readonly stopped: Promise<unknown>;
+  /** Whether the write load runs from the start. */
+  readonly hasLoad: boolean;
 }
 
 /**
@@ -35,9 +32,9 @@ export interface DashboardOptions {
  * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
  */
 export async function runDashboard(options: DashboardOptions): Promise<{ exitMessage: string }> {
-  const { source, stopped, isReplay = false } = options;
+  const { source, stopped, hasLoad } = options;
   const session = new DashboardSession(source, () => app.unmount());
-  if (!isReplay) void session.run(`load ${LOAD_RATES[0]}`);
+  if (hasLoad) void session.run(`load ${LOAD_RATES[0]}`);
   const app = render(<Dashboard session={session} />, {
     stdin: createInkInput(process.stdin),
     stdout: createInkOutput(),

@@ -32,6 +32,15 @@ export interface PlainOptions {
 export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
   const level = options.level ?? (json ? 3 : 1);
+  const printLine = createLinePrinter(out, json);
+  return cluster.onEvent((event) => {
+    if (event.level > level || !shouldPrintEvent(event)) return;
+    printLine(json ? formatJsonLine(event) : formatPlainLine(event));
+  });
+}
+
+/** Returns a function that prints the line of an event, in bounded memory however slow the reader is. */
+export function createLinePrinter(out: LineOutput, json = false): (line: string) => void {
   const queuedLines: string[] = [];
   let droppedCount = 0;
   let isBlocked = false;
@@ -50,13 +59,11 @@ export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>
     droppedCount = 0;
     writeLine(json ? JSON.stringify({ dropped: count }) : `${count} events dropped: the reader was too slow`);
   };
-  return cluster.onEvent((event) => {
-    if (event.level > level || !shouldPrintEvent(event)) return;
-    const line = json ? formatJsonLine(event) : formatPlainLine(event);
+  return (line) => {
     if (!isBlocked) writeLine(line);
     else if (queuedLines.length < QUEUED_LINES_MAX) queuedLines.push(line);
     else droppedCount += 1;
-  });
+  };
 }
 
 /** Formats an event as a line without control characters, such as `12.480 n3 commit 8: acknowledged by n3 n4 n5`. */

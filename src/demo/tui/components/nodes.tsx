@@ -4,13 +4,12 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../../cluster/cluster-view.ts';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
-import type { NodeSummary } from '../dashboard-state.ts';
+import type { ClusterSummary, NodeSummary } from '../dashboard-state.ts';
 import { alignLeft, alignRight, clip, drawBar, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
 const CARD_WIDTH_MAX = 40;
-const PROGRESS_HEADING = ' matchIndex nextIndex';
 const TIMER_HEADING = 'timer      ';
 
 /** A row of cards, one for each node. */
@@ -27,6 +26,7 @@ export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
 
 function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node: NodeSummary }): ReactNode {
   const isSelected = node.id === dashboard.selectedNodeId;
+  const applied = node.lastApplied ?? node.appliedCount ?? 0;
   const { symbol, name, tone } = ROLE_STYLES[node.role];
   return (
     <Panel
@@ -44,7 +44,7 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
         </Span>
       </SpaceBetween>
       {drawField('commitIndex', isUp(node) ? node.commitIndex : '–')}
-      {drawField('lastApplied', isUp(node) ? node.lastApplied : '–')}
+      {drawField(node.lastApplied === undefined ? 'applied' : 'lastApplied', isUp(node) ? applied : '–')}
       {drawField('votedFor', formatNode(node.votedFor))}
       {dashboard.summary.time === undefined
         ? drawField('thread', node.threadId ?? '–')
@@ -86,7 +86,9 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} ${hasTimers ? TIMER_HEADING : ''}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = layout.hasCards || width >= 115;
-  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
+  const { progressFields } = dashboard.summary;
+  const progressHeading = ` ${progressFields.join(' ')}`;
+  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? progressHeading.length : 0));
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
@@ -95,7 +97,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
       <Box>
         <Muted>{headings}</Muted>
         <Muted>{formatIndexes(logLayout)}</Muted>
-        {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
+        {hasProgress && <Muted>{progressHeading}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
         {nodes.map((node) => (
@@ -109,7 +111,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
             {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
             {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
-            {hasProgress && <Span>{formatProgress(node)}</Span>}
+            {hasProgress && <Span>{formatProgress(node, progressFields)}</Span>}
           </Box>
         ))}
       </Box>
@@ -132,8 +134,8 @@ function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: nu
   );
 }
 
-function formatProgress({ progress }: NodeSummary): string {
-  return alignRight(progress?.matchIndex ?? '', 11) + alignRight(progress?.nextIndex ?? '', 10);
+function formatProgress({ progress }: NodeSummary, fields: ClusterSummary['progressFields']): string {
+  return fields.map((field) => alignRight(progress?.[field] ?? '', field.length + 1)).join('');
 }
 
 /** Lists all faults if they fit. Otherwise it shows the first fault and the number of the others. */

@@ -1,7 +1,8 @@
 /** The menu and the help, which cover the panels while they are open. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { type HelpRow, HOTKEYS, MENU } from '../actions.ts';
+import { HOTKEYS, MENU } from '../actions.ts';
+import type { HelpRow } from '../dashboard-state.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import { alignLeft } from '../text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';

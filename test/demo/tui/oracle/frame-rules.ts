@@ -69,7 +69,7 @@ export class FrameRules {
       const isUp = state === 'running' || state === 'frozen';
       check(isUp || !RAFT_ROLES.has(role), `n${id} is ${state}, but has the role ${role}`);
       check(!isUp || role !== 'down', `n${id} is ${state}, but is drawn as down`);
-      check(lastApplied <= commitIndex, `n${id} has applied entries that are not committed`);
+      check((lastApplied ?? NaN) <= commitIndex, `n${id} has applied entries that are not committed`);
       check(commitIndex <= lastIndex, `n${id} has committed entries that it does not have`);
       check(firstIndex <= lastIndex + 1, `the log of n${id} ends before it begins`);
       if (role !== 'leader' || this.#hasLostData) continue;

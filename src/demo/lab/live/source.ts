@@ -1,0 +1,168 @@
+/** Presents a cluster of the student's nodes to the dashboard, and executes the dashboard's commands on it. */
+import { basename } from 'node:path';
+import { createUnknownNodeError } from '../../../cluster/options.ts';
+import { getErrorMessage } from '../../../lib/errors.ts';
+import { type Action, resolveLeader } from '../../../sim/script/action.ts';
+import { parseCommand } from '../../../sim/script/commands.ts';
+import { LOAD_KEYS } from '../../../sim/script/workload.ts';
+import { STORE_CONTROLS, TIME_KEYS } from '../../tui/actions.ts';
+import type { CommandOutcome } from '../../tui/command-runner.ts';
+import type { ClusterSummary, Controls, EventLine, NodeSummary } from '../../tui/dashboard-state.ts';
+import type { KeyspaceView, KeyspaceWindow } from '../../tui/keyspace.ts';
+import type { DashboardSource } from '../../tui/source.ts';
+import { clip, makePrintable } from '../../tui/text.ts';
+import { Timeline } from '../../tui/timeline.ts';
+import { LiveCluster } from './cluster.ts';
+import type { LiveNodeView } from './protocol.ts';
+
+/** A cluster that is still in term 0 after this time probably has no election timer. */
+const FIRST_ELECTION_MS_MAX = 3000;
+
+export class LiveSource implements DashboardSource {
+  readonly controls: Controls = {
+    unavailableKeys: ['Enter', 'm', 't', ...TIME_KEYS.map(({ key }) => key)],
+    commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
+    commandHelp: STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|partition|cut|slow|lossy) /.test(syntax)),
+  };
+  readonly timeline: Timeline = new Timeline();
+  readonly cluster: LiveCluster;
+  readonly #startMs = performance.now();
+  readonly #fileName: string;
+  #window: KeyspaceWindow = { filter: '', offset: 0, count: 1 };
+  #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
+  #writeCount = 0;
+
+  /** Starts the cluster, which the caller must close. */
+  constructor(path: string, onEvent: (event: EventLine) => void) {
+    this.#fileName = clip(makePrintable(basename(path)), 16);
+    this.cluster = new LiveCluster(path, (event) => onEvent({ ...event, atMs: performance.now() - this.#startMs }));
+  }
+
+  read(): ReturnType<DashboardSource['read']> {
+    const atMs = performance.now() - this.#startMs;
+    this.timeline.addRevision(atMs, this.cluster.view.committedCount);
+    const nodes = this.cluster.view.nodes.map((node) => this.#summarizeNode(node));
+    return { atMs, nodes, summary: this.#summarizeCluster(atMs), keyspace: this.#buildKeyspace() };
+  }
+
+  updateKeyspace(window: KeyspaceWindow): void {
+    this.#window = window;
+  }
+
+  async run(command: string): Promise<CommandOutcome> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') return { failure: parsed.message };
+    try {
+      const action = resolveLeader(parsed.action, this.cluster.view.leader);
+      return { action, response: this.#perform(action) ?? '' };
+    } catch (error) {
+      return { failure: `${command} failed: ${getErrorMessage(error)}` };
+    }
+  }
+
+  close(): void {
+    clearInterval(this.#load.timer);
+  }
+
+  #perform(action: Action): string | void {
+    const { network, view } = this.cluster;
+    const { kind } = action;
+    if (kind === 'crash' || kind === 'restart' || kind === 'freeze' || kind === 'thaw') {
+      const { id, status } = this.#getNode(action.node);
+      if (status === 'crashed' && kind !== 'restart') throw new Error(`n${id} is down. Restart it with r`);
+      return this.cluster.act(kind, id);
+    }
+    if (kind === 'isolate' || kind === 'rejoin') return network[kind](this.#getNode(action.node).id);
+    if (kind === 'partition') return network.partition(action.groups);
+    if (kind === 'link') return network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
+    if (kind === 'heal') return network.heal();
+    if (kind === 'workload') return this.#setLoad(action.isOn ? (action.rate ?? 20) : 0);
+    if (kind !== 'request' || action.request.kind !== 'set')
+      throw new Error('the lab has no such command. Press ? for a list');
+    const node = view.nodes[(action.via || view.leader) - 1];
+    if (node?.role !== 'leader' || node.status === 'crashed') throw new Error('only a leader takes commands');
+    this.cluster.submit(`${action.request.key}=${action.request.value}`, node.id);
+    return `sent to n${node.id}`;
+  }
+
+  #setLoad(rate: number): void {
+    clearInterval(this.#load.timer);
+    const write = (): void => void this.run(`set ${LOAD_KEYS[this.#writeCount % 3]} ${++this.#writeCount}`);
+    this.#load = rate === 0 ? { rate } : { rate, timer: setInterval(write, 1000 / rate) };
+  }
+
+  #summarizeCluster(atMs: number): ClusterSummary {
+    const { nodes, leader, committedCount, violation } = this.cluster.view;
+    const term = nodes[leader - 1]?.currentTerm ?? Math.max(...nodes.map(({ currentTerm }) => currentTerm));
+    const runningNodes = nodes.filter(({ status }) => status === 'running');
+    const followers = runningNodes.filter(({ role, currentTerm }) => role === 'follower' && currentTerm === term);
+    const isHealthy = nodes[leader - 1]?.status === 'running' && followers.length === nodes.length - 1;
+    const isIdle = term === 0 && atMs > FIRST_ELECTION_MS_MAX;
+    const idleAlert = isIdle
+      ? 'Every node is in term 0. Press q, and begin with stage 1 of "oxide-kv lab".'
+      : undefined;
+    return {
+      title: { wide: `your ${this.#fileName} · real threads over MessageChannel`, narrow: this.#fileName },
+      health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
+      leader,
+      term,
+      runningCount: runningNodes.length,
+      quorum: Math.floor(nodes.length / 2) + 1,
+      acknowledgedCount: committedCount,
+      countLabel: { wide: 'commands applied', narrow: 'applied' },
+      verdict: violation
+        ? { text: `× violates "${violation.property}"`, tone: 'bad' }
+        : { text: 'no violation seen · to search: oxide-kv lab', tone: 'plain' },
+      alert: violation ? `${makePrintable(violation.text)} Checking has stopped; run "oxide-kv lab".` : idleAlert,
+      progressFields: ['matchIndex'],
+      clientAddress: '',
+      loadRate: this.#load.rate,
+      time: undefined,
+    };
+  }
+
+  #summarizeNode(node: LiveNodeView): NodeSummary {
+    const { network, view } = this.cluster;
+    const { id, status, role, currentTerm, votedFor } = node;
+    const group = view.nodes.filter((other) => network.getGroupName(other.id) === network.getGroupName(id));
+    const networkFault = network.isIsolated(id) ? 'isolated' : 2 * group.length < view.nodes.length && 'minority';
+    const matchIndex = id === view.leader ? undefined : view.nodes[view.leader - 1]?.matchIndex?.[id];
+    return {
+      ...node,
+      role: status === 'crashed' ? 'down' : role,
+      state: status,
+      memberRole: 'voter',
+      faults: [status !== 'running' && status, networkFault].filter((fault) => fault !== false),
+      term: currentTerm,
+      votedFor: votedFor ?? 0,
+      firstIndex: 1,
+      progress: matchIndex === undefined ? undefined : { matchIndex },
+    };
+  }
+
+  /** Each column shows only what that node has applied. The column `value` is that of the node that has applied most. */
+  #buildKeyspace(): KeyspaceView {
+    const { nodes } = this.cluster.view;
+    const { filter, count } = this.#window;
+    const newestFirst = nodes.toSorted((a, b) => b.appliedCount - a.appliedCount);
+    const keys = [...new Set(nodes.flatMap(({ values }) => [...values.keys()]))].filter((key) => key.includes(filter));
+    const offset = Math.max(0, Math.min(this.#window.offset, keys.length - count));
+    const shownKeys = keys.toSorted().slice(offset, offset + count);
+    const rows = shownKeys.map((key) => {
+      const cells = newestFirst.map(({ id, values }) => {
+        const value = values.get(key);
+        return { node: id, value: value && makePrintable(value) };
+      });
+      const value = cells[0]?.value;
+      const differences = cells.filter((cell) => cell.value !== value).toSorted((a, b) => a.node - b.node);
+      return { key: makePrintable(key), value, differences, unknownNodeIds: [], isPinned: false };
+    });
+    return { rows, offset, matchCount: keys.length, isTruncated: false };
+  }
+
+  #getNode(id: number): LiveNodeView {
+    const node = this.cluster.view.nodes[id - 1];
+    if (node === undefined) throw createUnknownNodeError(id);
+    return node;
+  }
+}
