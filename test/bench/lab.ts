@@ -17,7 +17,7 @@ const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [shapes] [
 Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All parts together take about an hour.
 Exit code 1 when a line begins with WRONG.
 
-  bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s
+  bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s, or 10 s for a pass
   solutions       each correct solution must pass every run
   mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
   shapes          every seed must find each mistake in each shape of node, unless test/demo/lab/shapes.ts lists it as
@@ -36,6 +36,8 @@ Examples:
 `;
 
 const MEDIAN_CPU_MAX_MS = 5000;
+/** A deviation passes, so its check takes all runs of all stages. */
+const MEDIAN_PASS_CPU_MAX_MS = 10_000;
 /** A false alarm is rarer than a miss, so a correct shape is checked with this many times as many seeds as a bug. */
 const SHAPE_SEEDS_FACTOR = 4;
 
@@ -79,9 +81,10 @@ async function measureBug(fixture: Fixture, isAsExpected: (result: LabResult) =>
     const { user, system } = process.cpuUsage(cpuAtStart);
     cpuTimesMs.push((user + system) / 1000);
   }
+  const isPass = results.every(({ outcome }) => outcome.kind === 'passed');
   const stepCounts = results.map(({ outcome }) => (outcome.kind === 'failed' ? outcome.failure.steps.length : 0));
   printRow(
-    results.every(isAsExpected) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
+    results.every(isAsExpected) && findMedian(cpuTimesMs) <= (isPass ? MEDIAN_PASS_CPU_MAX_MS : MEDIAN_CPU_MAX_MS),
     fixture.name,
     `${results.filter(isAsExpected).length} of ${results.length}`,
     `${(findMedian(cpuTimesMs) / 1000).toFixed(1)} s`,
