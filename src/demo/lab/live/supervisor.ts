@@ -87,11 +87,6 @@ export class Supervisor {
     this.#setLinks([]);
     this.#start(at(this.#nodes, 0));
     setInterval(() => this.#tick(), TICK_MS);
-    process.on('disconnect', () => {
-      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
-      rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
-      process.kill(process.pid, 'SIGKILL');
-    });
   }
 
   #receive(input: SupervisorInput): void {
@@ -218,7 +213,7 @@ export class Supervisor {
     const losses = [
       currentTerm < before.currentTerm && `term ${before.currentTerm}`,
       currentTerm <= before.currentTerm && before.votedFor !== null && votedFor !== before.votedFor && 'its vote',
-      log.length < before.log.length && `its log from index ${log.length + 1}`,
+      log.length < before.log.length && `${before.log.length - log.length} of its entries`,
     ].filter((loss) => loss !== false);
     if (losses.length === 0) return;
     const text = `forgot ${new Intl.ListFormat('en').format(losses)} in a restart`;
@@ -258,6 +253,11 @@ export class Supervisor {
 
   /** The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not count. */
   #tick(): void {
+    if (!process.connected) {
+      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
+      rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
+      process.kill(process.pid, 'SIGKILL');
+    }
     // A correct step may take longer when the log is long.
     const busyMsMax = 1000 * EVENT_SECONDS_MAX + BUSY_MS_PER_ENTRY * this.#entryCount;
     for (const node of this.#nodes) {
