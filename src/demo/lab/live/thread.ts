@@ -34,6 +34,12 @@ const STORM_ERROR: CodeError = {
   remedy: 'Look for a message that is always answered with another, or for a timer that is too short.',
 };
 
+const TIMERS_ERROR: CodeError = {
+  kind: 'limit',
+  message: 'The node starts more and more timers.',
+  remedy: 'Use the same name again, so that the new timer replaces the old one.',
+};
+
 export interface ThreadConfig {
   readonly path: string;
   /** Without a snapshot, the thread only loads the code, and reports the snapshot for all later threads. */
@@ -89,6 +95,9 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
     },
   });
 
+  // While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its own timer.
+  const getBurstMax = (): number => SENDS_MAX.burst + Atomics.load(cells, CELL.entryCount) ** 2;
+
   function fail(error: CodeError): never {
     report({ error });
     return process.exit();
@@ -132,14 +141,13 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
       if (effect.kind === 'clearTimer') timers.delete(name);
       else timers.set(name, setTimeout(handle, Math.min(effect.delayMs, TIMER_DELAY_MS_MAX), { kind: 'timer', name }));
     }
+    if (timers.size > getBurstMax()) fail(TIMERS_ERROR);
   }
 
   function send(to: number, json: string): void {
     const nowMs = performance.now();
     sentUntilMs = Math.max(sentUntilMs, nowMs) + 1 / SENDS_MAX.perMs;
-    // While a follower catches up entry by entry, each heartbeat may start another series of requests.
-    const burstMax = SENDS_MAX.burst + Atomics.load(cells, CELL.entryCount) ** 2;
-    if ((sentUntilMs - nowMs) * SENDS_MAX.perMs > burstMax) fail(STORM_ERROR);
+    if ((sentUntilMs - nowMs) * SENDS_MAX.perMs > getBurstMax()) fail(STORM_ERROR);
     const delayMs = links.sampleDelayMs(id, to, random);
     const channel = channels.get(to);
     if (channel === undefined || delayMs === Infinity) return;

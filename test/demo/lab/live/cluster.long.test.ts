@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -82,11 +83,32 @@ describe('a live cluster', () => {
     expect(cluster.events.filter(({ tone }) => tone === 'bad')).toHaveLength(1);
   });
 
+  it('ends and removes its directory when its parent is killed', async () => {
+    const path = writeFiles(createNodeSource(''));
+    const clusterUrl = new URL('../../../../dist/src/demo/lab/live/cluster.js', import.meta.url);
+    const script = `new (await import('${clusterUrl.href}')).LiveCluster(process.argv[1], () => {}); process.kill(process.pid, 9);`;
+    const env = { ...process.env, TMPDIR: dirname(path) };
+    expect(spawnSync(process.execPath, ['--input-type=module', '-e', script, path], { env }).signal).toBe('SIGKILL');
+    await expect.poll(() => readdirSync(dirname(path)), { timeout: 50_000 }).toEqual(['raft.ts']);
+  });
+
   it.each([
     ['an exception', 'null.term;', /^TypeError/, 7],
     ['an endless loop', 'while (true) {}', /loop does not end/, 7],
+    [
+      'a call that hangs',
+      'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);',
+      /has not finished/,
+      undefined,
+    ],
+    [
+      'ever more timers',
+      'for (let i = 0; i < 400; i++) this.io.setTimer(`${this.io.random()}`, 1);',
+      /timers/,
+      undefined,
+    ],
     ['a syntax error', 'let let;', /./, 7],
-    ['one huge allocation', 'if (this.io.id === 1) this.x = new Array(1e8).fill(0.5);', /out of memory/, undefined],
+    ['one huge allocation', 'if (this.io.id === 1) this.x = "x".repeat(2e8).split("");', /out of memory/, undefined],
     [
       'a leak of buffers',
       "(this.x ??= []).push(Buffer.alloc(1e8)); this.io.setTimer('t', 1);",
