@@ -97,9 +97,9 @@ export class Supervisor {
         node.lastAction = node.lastAction.then(() => this.#act(input.action, node));
         return;
       case 'command':
+        this.#countEntry();
         if (node.worker === undefined || Atomics.load(node.cells, CELL.queued) >= QUEUED_KIB_MAX) return;
         Atomics.add(node.cells, CELL.queued, 1);
-        this.#countEntry();
         return node.worker.postMessage({ command: input.command } satisfies ThreadInput);
       default:
         return unreachable(input);

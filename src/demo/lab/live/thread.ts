@@ -18,7 +18,7 @@ import { NODE_IDS } from './protocol.ts';
  */
 export const CELL = { isFrozen: 0, isBusy: 1, checkedStep: 2, entryCount: 3, queued: 4 } as const;
 /** A link loses messages while this many KiB are on their way. Each message counts as at least 1 KiB. */
-export const QUEUED_KIB_MAX = 1000;
+export const QUEUED_KIB_MAX = 256;
 /** A thread waits while this many of its steps are unchecked. */
 const UNCHECKED_STEPS_MAX = 100;
 /** The limits on one event are meant for short logs. They grow by their original size with every so many entries. */
@@ -80,6 +80,7 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
   const random = new Random(String(Math.random()));
   const channels = new Map<number, Extract<ThreadInput, { peer: number }>>();
   const timers = new Map<string, NodeJS.Timeout>();
+  const inbox: (() => void)[] = [];
   let state: NodeState | undefined;
   let step = config.stepCount;
   let slowAtMs = 0;
@@ -156,19 +157,31 @@ export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
     setTimeout((frame) => channel.port.postMessage(frame), delayMs, { json, step });
   }
 
+  /** Takes one input per turn of the event loop. A port delivers all its messages in one turn, which would delay heartbeats. */
+  function enqueue(from: number, sizeKib: number, take: () => void): void {
+    const takeNext = (): void => {
+      inbox.shift()?.();
+      if (inbox.length > 0) setImmediate(takeNext);
+    };
+    if (inbox.length === 0) setImmediate(takeNext);
+    inbox.push(() => {
+      Atomics.sub(cells, CELL.queued + from, sizeKib);
+      take();
+    });
+  }
+
   function receive(input: ThreadInput): void {
-    if ('command' in input) {
-      Atomics.sub(cells, CELL.queued, 1);
-      return state?.role === 'leader' ? handle({ kind: 'command', ...input }) : undefined;
-    }
+    if ('command' in input)
+      return enqueue(0, 1, () => state?.role === 'leader' && handle({ kind: 'command', ...input }));
     const { peer: from, port } = input;
     // The peer's previous thread may have counted messages that it did not live to send.
     channels.get(from)?.port.removeAllListeners('message').close();
     Atomics.store(cells, CELL.queued + from, 0);
     channels.set(from, input);
     port.on('message', ({ json, step: sendingStep }: { json: string; step: number }) => {
-      Atomics.sub(cells, CELL.queued + from, Math.ceil(json.length / 1024));
-      if (!links.isBlocked(from, id)) handle({ kind: 'message', from, json }, { node: from, step: sendingStep });
+      enqueue(from, Math.ceil(json.length / 1024), () => {
+        if (!links.isBlocked(from, id)) handle({ kind: 'message', from, json }, { node: from, step: sendingStep });
+      });
     });
   }
 

@@ -43,7 +43,7 @@ describe('a live cluster', () => {
         ["'heartbeat', 50", "'heartbeat', 300"],
         [
           'this.log.push({ term: this.currentTerm, command });',
-          `if (command !== 'last') return;
+          `if (command !== 'last' || this.lastIndex > 0) return;
           for (let i = 0; i < 12_000; i++) this.log.push({ term: this.currentTerm, command });
           for (let i = 0; i < 200_000; i++);`,
         ],
@@ -51,8 +51,10 @@ describe('a live cluster', () => {
     );
     await cluster.waitUntil(({ leader }) => leader === 1);
     cluster.write(900);
-    cluster.submit('last', 1);
-    await cluster.waitUntil(({ nodes }) => nodes[1]?.appliedCount === 12_000);
+    await cluster.waitUntil(
+      ({ nodes }) => nodes[1]?.appliedCount === 12_000,
+      () => cluster.submit('last', 1),
+    );
     const threadId = cluster.view.nodes[1]?.threadId ?? 0;
     cluster.act('restart', 2);
     await cluster.waitUntil(({ nodes: [, node] }) => (node?.threadId ?? 0) > threadId && node?.appliedCount === 12_000);

@@ -116,7 +116,9 @@ export async function commitCommands(cluster: WatchedCluster, commandCount: numb
   await cluster.waitUntil(
     ({ committedCount }) => committedCount >= commandCount,
     () => {
-      if (seenView !== cluster.view) cluster.write(perView);
+      const { nodes, leader } = cluster.view;
+      const { lastIndex = 0, commitIndex = 0 } = nodes[leader - 1] ?? {};
+      if (seenView !== cluster.view) cluster.write(lastIndex - commitIndex > 2 * perView ? 1 : perView);
       seenView = cluster.view;
     },
   );
