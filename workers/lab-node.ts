@@ -1,8 +1,8 @@
 /** The entry point of the process of `oxide-kv lab run`, and of its threads. All logic is in src/demo/lab/live. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { Supervisor } from '../src/demo/lab/live/supervisor.ts';
-import { runThread } from '../src/demo/lab/live/thread.ts';
+import { NodeThread } from '../src/demo/lab/live/thread.ts';
 import { at } from '../src/lib/assert.ts';
 
 if (parentPort === null) new Supervisor(at(process.argv, 2), at(process.argv, 3)).run();
-else runThread(workerData, parentPort);
+else new NodeThread(workerData, parentPort).run();

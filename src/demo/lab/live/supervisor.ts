@@ -67,7 +67,7 @@ export class Supervisor {
   readonly #links = new LinkFaultTable();
   readonly #path: string;
   readonly #directory: string;
-  #snapshot: SourceSnapshot | undefined;
+  #snapshot: SourceSnapshot = { textByPath: new Map(), resolvedPaths: new Map() };
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
   #committedCount = 0;

@@ -6,7 +6,7 @@ import { Random } from '../../../lib/random.ts';
 import { LinkFaultTable } from '../../../net/faults.ts';
 import type { Location } from '../code-error.ts';
 import { loadProgram } from '../load-program.ts';
-import type { CodeError, Effect, Entry, NodeEvent, NodeState } from '../protocol.ts';
+import type { CodeError, Effect, Entry, NodeEvent, NodeState, StudentProgram } from '../protocol.ts';
 import { HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
 import { countCommonEntries } from '../safety.ts';
 import type { SourceSnapshot } from '../sources.ts';
@@ -42,8 +42,8 @@ const TIMERS_ERROR: CodeError = {
 
 export interface ThreadConfig {
   readonly path: string;
-  /** Without a snapshot, the thread only loads the code, and reports the snapshot for all later threads. */
-  readonly snapshot: SourceSnapshot | undefined;
+  /** If the snapshot is empty, the thread only loads the code, and reports the snapshot for all later threads. */
+  readonly snapshot: SourceSnapshot;
   readonly id: number;
   readonly stateFile: string;
   readonly links: SharedArrayBuffer;
@@ -73,124 +73,150 @@ export type ThreadOutput =
   | { readonly slowLoop: Location }
   | { readonly error: CodeError };
 
-export function runThread(config: ThreadConfig, supervisor: MessagePort): void {
-  const { id, cells, stateFile, snapshot = { textByPath: new Map(), resolvedPaths: new Map() } } = config;
-  const report = (output: ThreadOutput): void => supervisor.postMessage(output);
-  const links = new LinkFaultTable(config.links);
-  const random = new Random(String(Math.random()));
-  const channels = new Map<number, Extract<ThreadInput, { peer: number }>>();
-  const timers = new Map<string, NodeJS.Timeout>();
-  const inbox: (() => void)[] = [];
-  let state: NodeState | undefined;
-  let step = config.stepCount;
-  let slowAtMs = 0;
+export class NodeThread {
+  readonly #config: ThreadConfig;
+  readonly #supervisor: MessagePort;
+  readonly #cells: Int32Array;
+  readonly #links: LinkFaultTable;
+  readonly #program: StudentProgram;
+  readonly #random = new Random(String(Math.random()));
+  readonly #channels = new Map<number, Extract<ThreadInput, { peer: number }>>();
+  readonly #timers = new Map<string, NodeJS.Timeout>();
+  readonly #inbox: (() => void)[] = [];
+  #state: NodeState | undefined;
+  #step: number;
+  #slowAtMs = 0;
   /** The time at which all messages so far would have left, at the allowed rate. */
-  let sentUntilMs = 0;
-  const program = loadProgram(config.path, {
-    snapshot,
-    getLimitFactor: () => 1 + Math.floor(Atomics.load(cells, CELL.entryCount) / ENTRIES_PER_LIMIT),
-    onIteration(slowLoop) {
-      if (performance.now() < slowAtMs) return;
-      slowAtMs = performance.now() + SLOW_STEP_MS;
-      report({ slowLoop });
-    },
-  });
+  #sentUntilMs = 0;
 
-  // While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its own timer.
-  const getBurstMax = (): number => SENDS_MAX.burst + Atomics.load(cells, CELL.entryCount) ** 2;
+  constructor(config: ThreadConfig, supervisor: MessagePort) {
+    this.#config = config;
+    this.#supervisor = supervisor;
+    this.#cells = config.cells;
+    this.#links = new LinkFaultTable(config.links);
+    this.#step = config.stepCount;
+    this.#program = loadProgram(config.path, {
+      snapshot: config.snapshot,
+      getLimitFactor: () => 1 + Math.floor(Atomics.load(this.#cells, CELL.entryCount) / ENTRIES_PER_LIMIT),
+      onIteration: (slowLoop) => {
+        if (performance.now() < this.#slowAtMs) return;
+        this.#slowAtMs = performance.now() + SLOW_STEP_MS;
+        this.#report({ slowLoop });
+      },
+    });
+  }
 
-  function fail(error: CodeError): never {
-    report({ error });
+  run(): void {
+    const { id, snapshot, stateFile } = this.#config;
+    const peers = NODE_IDS.filter((peer) => peer !== id);
+    const isSnapshotMissing = snapshot.textByPath.size === 0;
+    // The loader infers from the first object how the log is indexed, and that object must have no saved state.
+    this.#execute({ kind: 'start', peers, savedState: undefined });
+    if (isSnapshotMissing) return this.#report({ snapshot });
+    const [header = '{}', savedState] = existsSync(stateFile) ? readFileSync(stateFile, 'utf8').split('\n') : [];
+    // The constructor may already send messages, so the ports are taken first.
+    for (let queued; (queued = receiveMessageOnPort(this.#supervisor));) this.#receive(queued.message);
+    this.#handle({ kind: 'start', peers, savedState }, JSON.parse(header).cause);
+    this.#supervisor.on('message', (input: ThreadInput) => this.#receive(input));
+  }
+
+  #report(output: ThreadOutput): void {
+    this.#supervisor.postMessage(output);
+  }
+
+  /** While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its own timer. */
+  #getBurstMax(): number {
+    return SENDS_MAX.burst + Atomics.load(this.#cells, CELL.entryCount) ** 2;
+  }
+
+  #fail(error: CodeError): never {
+    this.#report({ error });
     return process.exit();
   }
 
-  function execute(event: NodeEvent): { readonly effects: readonly Effect[]; readonly state: NodeState } {
-    slowAtMs = performance.now() + SLOW_STEP_MS;
-    Atomics.store(cells, CELL.isBusy, 1);
-    const result = program.handle(id, event, random.fraction());
-    Atomics.store(cells, CELL.isBusy, 0);
+  #execute(event: NodeEvent): { readonly effects: readonly Effect[]; readonly state: NodeState } {
+    this.#slowAtMs = performance.now() + SLOW_STEP_MS;
+    Atomics.store(this.#cells, CELL.isBusy, 1);
+    const result = this.#program.handle(this.#config.id, event, this.#random.fraction());
+    Atomics.store(this.#cells, CELL.isBusy, 0);
     // Buffers do not count against the limit on the heap.
-    if (getHeapStatistics().external_memory > HEAP_MIB_MAX << 20) fail(OUT_OF_MEMORY_ERROR);
-    return result.kind === 'error' ? fail(result.error) : result;
+    if (getHeapStatistics().external_memory > HEAP_MIB_MAX << 20) this.#fail(OUT_OF_MEMORY_ERROR);
+    return result.kind === 'error' ? this.#fail(result.error) : result;
   }
 
   /** Persists, then reports, then sends. Wherever a crash falls, no peer sees a step that the supervisor will not hear of. */
-  function handle(event: NodeEvent, cause?: StepReport['cause']): void {
-    Atomics.wait(cells, CELL.isFrozen, 1);
-    Atomics.wait(cells, CELL.checkedStep, step - UNCHECKED_STEPS_MAX);
-    if (event.kind === 'timer') timers.delete(event.name);
-    const { effects, state: newState } = execute(event);
+  #handle(event: NodeEvent, cause?: StepReport['cause']): void {
+    Atomics.wait(this.#cells, CELL.isFrozen, 1);
+    Atomics.wait(this.#cells, CELL.checkedStep, this.#step - UNCHECKED_STEPS_MAX);
+    if (event.kind === 'timer') this.#timers.delete(event.name);
+    const { effects, state: newState } = this.#execute(event);
     const saved = effects.findLast((effect) => effect.kind === 'persist');
     if (saved !== undefined) {
       // If a crash falls before the report, the next start reveals this step, and so it must wait for the same cause.
-      writeFileSync(`${stateFile}.new`, `${JSON.stringify({ cause })}\n${saved.json}`);
-      renameSync(`${stateFile}.new`, stateFile);
+      writeFileSync(`${this.#config.stateFile}.new`, `${JSON.stringify({ cause })}\n${saved.json}`);
+      renameSync(`${this.#config.stateFile}.new`, this.#config.stateFile);
     }
     // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
-    const keptCount = countCommonEntries(state?.log ?? [], log);
+    const keptCount = countCommonEntries(this.#state?.log ?? [], log);
     const shownEffects = effects.filter((effect) => effect.kind === 'apply' || effect.kind === 'print');
     const isStart = event.kind === 'start';
-    report({ cause, isStart, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
-    state = newState;
-    step += 1;
+    this.#report({ cause, isStart, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
+    this.#state = newState;
+    this.#step += 1;
     for (const effect of effects) {
-      if (effect.kind === 'send') send(effect.to, effect.json);
+      if (effect.kind === 'send') this.#send(effect.to, effect.json);
       if (effect.kind !== 'setTimer' && effect.kind !== 'clearTimer') continue;
       const { name } = effect;
-      clearTimeout(timers.get(name));
-      if (effect.kind === 'clearTimer') timers.delete(name);
-      else timers.set(name, setTimeout(handle, Math.min(effect.delayMs, TIMER_DELAY_MS_MAX), { kind: 'timer', name }));
+      clearTimeout(this.#timers.get(name));
+      if (effect.kind === 'clearTimer') this.#timers.delete(name);
+      else
+        this.#timers.set(
+          name,
+          setTimeout(() => this.#handle({ kind: 'timer', name }), Math.min(effect.delayMs, TIMER_DELAY_MS_MAX)),
+        );
     }
-    if (timers.size > getBurstMax()) fail(TIMERS_ERROR);
+    if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
   }
 
-  function send(to: number, json: string): void {
+  #send(to: number, json: string): void {
     const nowMs = performance.now();
-    sentUntilMs = Math.max(sentUntilMs, nowMs) + 1 / SENDS_MAX.perMs;
-    if ((sentUntilMs - nowMs) * SENDS_MAX.perMs > getBurstMax()) fail(STORM_ERROR);
-    const delayMs = links.sampleDelayMs(id, to, random);
-    const channel = channels.get(to);
+    this.#sentUntilMs = Math.max(this.#sentUntilMs, nowMs) + 1 / SENDS_MAX.perMs;
+    if ((this.#sentUntilMs - nowMs) * SENDS_MAX.perMs > this.#getBurstMax()) this.#fail(STORM_ERROR);
+    const delayMs = this.#links.sampleDelayMs(this.#config.id, to, this.#random);
+    const channel = this.#channels.get(to);
     if (channel === undefined || delayMs === Infinity) return;
-    if (Atomics.load(channel.peerCells, CELL.queued + id) >= QUEUED_KIB_MAX) return;
-    Atomics.add(channel.peerCells, CELL.queued + id, Math.ceil(json.length / 1024));
-    setTimeout((frame) => channel.port.postMessage(frame), delayMs, { json, step });
+    if (Atomics.load(channel.peerCells, CELL.queued + this.#config.id) >= QUEUED_KIB_MAX) return;
+    Atomics.add(channel.peerCells, CELL.queued + this.#config.id, Math.ceil(json.length / 1024));
+    setTimeout((frame) => channel.port.postMessage(frame), delayMs, { json, step: this.#step });
   }
 
   /** Takes one input per turn of the event loop. A port delivers all its messages in one turn, which would delay heartbeats. */
-  function enqueue(from: number, sizeKib: number, take: () => void): void {
+  #enqueue(from: number, sizeKib: number, take: () => void): void {
     const takeNext = (): void => {
-      inbox.shift()?.();
-      if (inbox.length > 0) setImmediate(takeNext);
+      this.#inbox.shift()?.();
+      if (this.#inbox.length > 0) setImmediate(takeNext);
     };
-    if (inbox.length === 0) setImmediate(takeNext);
-    inbox.push(() => {
-      Atomics.sub(cells, CELL.queued + from, sizeKib);
+    if (this.#inbox.length === 0) setImmediate(takeNext);
+    this.#inbox.push(() => {
+      Atomics.sub(this.#cells, CELL.queued + from, sizeKib);
       take();
     });
   }
 
-  function receive(input: ThreadInput): void {
+  #receive(input: ThreadInput): void {
     if ('command' in input)
-      return enqueue(0, 1, () => state?.role === 'leader' && handle({ kind: 'command', ...input }));
+      return this.#enqueue(0, 1, () => this.#state?.role === 'leader' && this.#handle({ kind: 'command', ...input }));
     const { peer: from, port } = input;
     // The peer's previous thread may have counted messages that it did not live to send.
-    channels.get(from)?.port.removeAllListeners('message').close();
-    Atomics.store(cells, CELL.queued + from, 0);
-    channels.set(from, input);
+    this.#channels.get(from)?.port.removeAllListeners('message').close();
+    Atomics.store(this.#cells, CELL.queued + from, 0);
+    this.#channels.set(from, input);
     port.on('message', ({ json, step: sendingStep }: { json: string; step: number }) => {
-      enqueue(from, Math.ceil(json.length / 1024), () => {
-        if (!links.isBlocked(from, id)) handle({ kind: 'message', from, json }, { node: from, step: sendingStep });
+      this.#enqueue(from, Math.ceil(json.length / 1024), () => {
+        if (!this.#links.isBlocked(from, this.#config.id))
+          this.#handle({ kind: 'message', from, json }, { node: from, step: sendingStep });
       });
     });
   }
-
-  const peers = NODE_IDS.filter((peer) => peer !== id);
-  // The loader infers from the first object how the log is indexed, and that object must have no saved state.
-  execute({ kind: 'start', peers, savedState: undefined });
-  if (config.snapshot === undefined) return report({ snapshot });
-  const [header = '{}', savedState] = existsSync(stateFile) ? readFileSync(stateFile, 'utf8').split('\n') : [];
-  for (let queued; (queued = receiveMessageOnPort(supervisor));) receive(queued.message);
-  handle({ kind: 'start', peers, savedState }, JSON.parse(header).cause);
-  supervisor.on('message', receive);
 }
