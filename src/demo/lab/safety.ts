@@ -169,9 +169,10 @@ export class SafetyChecker {
   }
 
   #checkMatchIndex({ id, state }: CheckedNode): void {
-    for (const { id: peer } of this.#nodes) {
+    for (const { id: peer, state: peerState } of this.#nodes) {
       const index = state.matchIndex?.[peer] ?? 0;
-      if (peer === id || index <= 0) continue;
+      // A peer with an inbox may store an entry and replace it for a later leader within one step, so that it is never seen.
+      if (peer === id || index <= 0 || peerState.currentTerm > state.currentTerm) continue;
       if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true) continue;
       const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had that entry.`;
       throw new Violation('matchIndex is true', text, [id, peer], { index });
