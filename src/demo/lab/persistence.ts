@@ -50,13 +50,12 @@ export class PersistenceChecker {
       const fields = findLostFields(step.state, copy);
       if (fields.length === 0) continue;
       // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an earlier send
-      // the missing change may not have been made yet. That also holds for a timer that sends queued messages, and only then
-      // changes and persists the state.
+      // the missing change may not have been made yet. That also holds for a timer that works through a queue, and changes
+      // and persists the state after its last send, unless the message has a term that was not persisted.
       const mayPrecedeChange =
         step.input.kind === 'timer' &&
         step.effects.findLast(({ kind }) => kind === 'send' || kind === 'persist')?.kind === 'persist' &&
-        findLostFields(step.previousState, copy).length === 0 &&
-        Number(readMessageField(message, 'term') ?? 0) <= step.previousState.currentTerm;
+        Number(readMessageField(message, 'term') ?? 0) <= (copy?.currentTerm ?? -1);
       if (message === step.sent.at(-1) && !mayPrecedeChange) {
         this.note ??= {
           text: `A ${step.state.role} sent ${message.type} at a moment when a crash would have lost its ${fields.join(' and ')}. The lab crashed nodes at such moments, but no property was violated.`,
