@@ -231,7 +231,9 @@ class Diagram {
   #describeInput({ input, atMs }: FailureStep, position: number): string {
     switch (input.kind) {
       case 'timer':
-        return `timer "${input.name}" fires`;
+        return input.earlierName === undefined
+          ? `timer "${input.name}" fires`
+          : `timer "${input.earlierName}" fires, and then "${input.name}"`;
       case 'command':
         return `a client sends the command ${input.command}`;
       case 'restart':

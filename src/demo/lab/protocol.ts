@@ -93,7 +93,8 @@ export interface SentMessage {
 export interface FailureStep {
   readonly node: number;
   readonly input:
-    | { readonly kind: 'timer'; readonly name: string }
+    /** A step may cover several timers. `name` is the last one, and `earlierName` is another one that changed the state. */
+    | { readonly kind: 'timer'; readonly name: string; readonly earlierName?: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
     | { readonly kind: 'command'; readonly command: string }
     /** `isTorn` is true if the crash came between the node's last `send()` and a later `persist()`, which was therefore lost. */

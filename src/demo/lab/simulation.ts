@@ -10,6 +10,8 @@ import { SafetyChecker, Violation } from './safety.ts';
 
 /** A node may count timer ticks without any visible effect, so one step may fire its timers repeatedly, up to this many times. */
 const TICKS_MAX = 1000;
+/** A report names a timer that has changed one of these fields. An unchanged log keeps its identity. */
+const REPORTED_FIELDS = ['currentTerm', 'votedFor', 'log', 'commitIndex'] as const;
 /** A step keeps only its last lines of output, at most this many, because a node may print at every tick. */
 const PRINTED_LINES_MAX = 25;
 
@@ -234,16 +236,19 @@ export class LabSimulation {
    */
   #fireTimers(node: LabNode, action: Action, untilMs: number): Step | undefined {
     let step: Step | undefined;
+    let earlierName: string | undefined;
     for (let remainingTicks = action.atMs === undefined ? TICKS_MAX : 1; remainingTicks > 0; remainingTicks--) {
       const timer = findNextTimer(node);
       if (timer === undefined || timer.dueMs > untilMs) break;
       const event = { kind: 'timer', name: timer.name } as const;
       step ??= this.#recordStep(this.steps, action, event);
-      step.input = event;
+      step.input = earlierName === undefined || earlierName === timer.name ? event : { ...event, earlierName };
       node.clockMs = Math.max(node.clockMs, timer.dueMs);
       node.timers.delete(timer.name);
       this.#handleEvent(node, step, event);
-      if (step.sent.length > 0 || step.state.role !== step.previousState.role) break;
+      const { previousState, state } = step;
+      if (step.sent.length > 0 || state.role !== previousState.role) break;
+      if (REPORTED_FIELDS.some((field) => state[field] !== previousState[field])) earlierName ??= timer.name;
     }
     return step;
   }
