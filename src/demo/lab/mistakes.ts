@@ -10,6 +10,7 @@ import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
 import {
   type Detector,
   type Finding,
+  type Trace,
   type TracedStep,
   createFinding,
   formatLog,
@@ -146,11 +147,19 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
 };
 
 /** A node votes for a candidate of an earlier term, or for one whose log is behind its own. */
-export const detectWrongVote: Detector = (step) => {
-  const { node, previousState, state, receivedMessage } = step;
-  if (receivedMessage?.purpose !== 'vote request' || state.votedFor !== receivedMessage.from) return undefined;
-  const { from, senderState } = receivedMessage;
+export const detectWrongVote: Detector = (step, trace) => {
+  const { node, input, previousState, state, receivedMessage } = step;
+  const from = state.votedFor;
+  if (from === null || from === node || input.kind === 'restart') return undefined;
   if (previousState.votedFor === from && previousState.currentTerm === state.currentTerm) return undefined;
+  // A request that has waited in an outbox or an inbox is judged by the state in which its sender started the election.
+  const senderState =
+    receivedMessage?.purpose === 'vote request' && receivedMessage.from === from
+      ? receivedMessage.senderState
+      : listEarlierSteps(trace, step).findLast(
+          (each) => each.node === from && each.state.currentTerm === state.currentTerm && isElectionStart(each),
+        )?.state;
+  if (senderState === undefined) return undefined;
   if (senderState.currentTerm < state.currentTerm) {
     return createFinding(
       step,
@@ -311,6 +320,11 @@ export const detectWrongLeaderLog: Detector = (step) => {
   );
 };
 
+/** Whether the nodes seem to queue all messages: no message of the run has changed a term on its arrival. */
+function hasInbox({ steps }: Trace): boolean {
+  return steps.every((step) => !step.receivedMessage || step.state.currentTerm === step.previousState.currentTerm);
+}
+
 /** A leader believes that a peer has entries that the peer has not acknowledged. */
 export const detectWrongMatchIndex: Detector = (step, trace) => {
   const { node, previousState, state, receivedMessage } = step;
@@ -327,22 +341,22 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
     }
     if (index <= oldIndex) continue;
     const raiseText = `n${node} raises its matchIndex for n${peer} to ${index}`;
-    if (receivedMessage?.from !== peer) {
-      // A node may queue a response, and handle it in a later step.
-      const isConfirmed = ({ node: to, receivedMessage: earlier }: TracedStep): boolean =>
-        to === node && earlier?.from === peer && countCommonEntries(state.log, earlier.senderState.log) >= index;
-      if (listEarlierSteps(trace, step).some(isConfirmed)) continue;
+    // A node may queue a response, and handle it in a later step.
+    const responses = (receivedMessage?.from === peer ? [step] : listEarlierSteps(trace, step)).flatMap((each) =>
+      each.node === node && each.receivedMessage?.from === peer ? [each.receivedMessage] : [],
+    );
+    if (responses.some(({ senderState }) => countCommonEntries(state.log, senderState.log) >= index)) continue;
+    const response = responses.at(-1);
+    if (response === undefined || (response !== receivedMessage && !hasInbox(trace)))
       return createFinding(step, `${raiseText} without a response from n${peer}.`, RULES.replicate);
-    }
-    const matchingCount = countCommonEntries(state.log, receivedMessage.senderState.log);
-    if (index <= matchingCount) continue;
-    const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(receivedMessage.senderState)} matched ${formatLog(state)} only up to index ${matchingCount}.`;
-    const claimedIndex = readMessageField(receivedMessage, 'matchIndex');
+    const matchingCount = countCommonEntries(state.log, response.senderState.log);
+    const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(response.senderState)} matched ${formatLog(state)} only up to index ${matchingCount}.`;
+    const claimedIndex = readMessageField(response, 'matchIndex');
     if (typeof claimedIndex !== 'number' || claimedIndex <= matchingCount)
       return createFinding(step, text, RULES.replicate);
     return createFinding(
-      receivedMessage.sendingStep,
-      `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(receivedMessage.senderState)} matches the log ${formatLog(state)} of n${node} only up to index ${matchingCount}.`,
+      response.sendingStep,
+      `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(response.senderState)} matches the log ${formatLog(state)} of n${node} only up to index ${matchingCount}.`,
       RULES.matchIndex,
     );
   }
