@@ -11,7 +11,7 @@ import { hideUnknownMatchIndex } from '../../../src/demo/lab/match-index.ts';
 import { findNotes } from '../../../src/demo/lab/notes.ts';
 import { PersistenceChecker } from '../../../src/demo/lab/persistence.ts';
 import { Violation } from '../../../src/demo/lab/safety.ts';
-import { LabSimulation } from '../../../src/demo/lab/simulation.ts';
+import { LabSimulation, type Step } from '../../../src/demo/lab/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, SOLUTIONS, applyEdit, createOutboxEdits, readSource, withFixture } from './fixtures.ts';
 import { writeFiles } from './student-files.ts';
@@ -165,4 +165,108 @@ test.for([
   simulation.start(new Random(1));
   checkLiveness(simulation, { seed: 1, downNodeIds: [1] });
   expect(simulation.nodes.some(({ state }) => state.matchIndex !== undefined)).toBe(isChecked);
+});
+
+/** These edits make the reference solution queue the messages that it receives, and handle them from a timer. */
+const INBOX_EDITS: readonly Edit[] = [
+  ['Object.assign(this, saved);', 'this.inbox = []; Object.assign(this, saved);'],
+  [
+    "if (name === 'heartbeat')",
+    "if (name === 'drain') this.inbox.splice(0).forEach((args) => this.handle(...args)); else if (name === 'heartbeat')",
+  ],
+  ['onMessage(', "onMessage(...args) { if (this.inbox.push(args) === 1) this.io.setTimer('drain', 20); } handle("],
+];
+
+function fireTimer(simulation: LabSimulation, node: number): Step {
+  const action = { id: simulation.steps.length, node, trigger: { kind: 'timer' }, randomValue: 0 } as const;
+  return simulation.execute(action) ?? expect.unreachable();
+}
+
+/** Delivers to `node` the message that a step has sent to it. */
+function deliver(simulation: LabSimulation, { sent }: Step, node: number): void {
+  const message = sent.find(({ to }) => to === node) ?? expect.unreachable();
+  simulation.execute({ id: simulation.steps.length, node, trigger: { kind: 'message', message }, randomValue: 0 });
+}
+
+/** Delivers the request of a step to a node with an inbox, and its response to the sender. Returns the sender's next timer step. */
+function completeRequest(simulation: LabSimulation, step: Step, node: number): Step {
+  deliver(simulation, step, node);
+  deliver(simulation, fireTimer(simulation, node), step.node);
+  return fireTimer(simulation, step.node);
+}
+
+test('a timer that answers one queued message, and learns of a later term from the next, gets no note on persistence', () =>
+  withFixture({ name: '', edits: INBOX_EDITS }, (path) => {
+    const simulation = startSimulation(path);
+    const requestOfN1 = fireTimer(simulation, 1);
+    fireTimer(simulation, 2);
+    const requestOfN2 = fireTimer(simulation, 2);
+    for (let count = 0; count < 3; count++) fireTimer(simulation, 3);
+    deliver(simulation, requestOfN1, 3);
+    const rejection = fireTimer(simulation, 3);
+    deliver(simulation, requestOfN2, 1);
+    deliver(simulation, rejection, 1);
+    const step = fireTimer(simulation, 1);
+    expect([step.state.currentTerm, step.sent.length]).toEqual([3, 1]);
+    const checker = new PersistenceChecker();
+    checker.findStateLoss(simulation, step);
+    expect(checker.note).toBeUndefined();
+  }));
+
+test('a step names the timer that changed the state, besides the timer that sent a message', () =>
+  withFixture({ name: '', edits: INBOX_EDITS }, (path) => {
+    const simulation = startSimulation(path);
+    completeRequest(simulation, fireTimer(simulation, 1), 2);
+    simulation.execute({ id: 100, node: 1, trigger: { kind: 'command' }, randomValue: 0 });
+    const step = completeRequest(simulation, simulation.steps.at(-1) ?? expect.unreachable(), 2);
+    expect(step).toMatchObject({ input: { earlierName: 'drain', name: 'heartbeat' }, state: { commitIndex: 1 } });
+  }));
+
+test('names a vote for a candidate whose log is behind, if the voter handles the request from a timer', () =>
+  withFixture({ name: '', edits: [...INBOX_EDITS, ['m.lastLogTerm >', 'true || m.lastLogTerm >']] }, (path) => {
+    const simulation = startSimulation(path);
+    deliver(simulation, completeRequest(simulation, fireTimer(simulation, 1), 2), 3);
+    fireTimer(simulation, 3);
+    simulation.execute({ id: 100, node: 1, trigger: { kind: 'command' }, randomValue: 0 });
+    completeRequest(simulation, simulation.steps.at(-1) ?? expect.unreachable(), 2);
+    expect(() => completeRequest(simulation, fireTimer(simulation, 3), 2)).toThrow(/n3 leads term 2 without/);
+    expect(diagnose(simulation, new Violation('Leader Completeness', '', [3]))).toMatchObject({
+      cause: { node: 2, text: expect.stringMatching(/votes for n3, whose log \[\] is less up-to-date/) },
+      reread: [RULES.upToDate],
+    });
+  }));
+
+test('a leader may count an entry that a peer has stored and replaced within one step', () =>
+  withFixture({ name: '', edits: INBOX_EDITS }, (path) => {
+    const simulation = new LabSimulation(loadProgram(path), 5, 3);
+    simulation.start(new Random(1));
+    const electAndSendCommand = (node: number): Step => {
+      const request = fireTimer(simulation, node);
+      for (const voter of [3, 4]) {
+        deliver(simulation, request, voter);
+        deliver(simulation, fireTimer(simulation, voter), node);
+      }
+      fireTimer(simulation, node);
+      const action = { id: simulation.steps.length, node, trigger: { kind: 'command' }, randomValue: 0 } as const;
+      return simulation.execute(action) ?? expect.unreachable();
+    };
+    const requestOfTerm1 = electAndSendCommand(1);
+    fireTimer(simulation, 5);
+    const requestOfTerm2 = electAndSendCommand(5);
+    deliver(simulation, requestOfTerm1, 2);
+    deliver(simulation, requestOfTerm2, 2);
+    deliver(simulation, fireTimer(simulation, 2), 1);
+    expect(fireTimer(simulation, 1).state.matchIndex?.[2]).toBe(1);
+    expect(simulation.node(2).state.log).toEqual([{ term: 2, command: 'b' }]);
+  }));
+
+test('a leader that handles a response from a timer is not said to have had no response', async () => {
+  const edits: readonly Edit[] = [...INBOX_EDITS, ['let index = m.prevLogIndex;', 'let index = m.prevLogIndex + 1;']];
+  await withFixture({ name: '', edits }, (path) => {
+    const simulation = startSimulation(path);
+    const heartbeat = completeRequest(simulation, fireTimer(simulation, 1), 2);
+    expect(() => completeRequest(simulation, heartbeat, 2)).toThrow(/matchIndex 1 for n2/);
+    const { cause } = diagnose(simulation, new Violation('matchIndex is true', '', [1, 2]));
+    expect(cause?.text).toMatch(/n2 responds with matchIndex 1, but its log \[\]/);
+  });
 });
