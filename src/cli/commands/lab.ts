@@ -128,7 +128,7 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
   const { violation, stepCount } = cluster.view;
   if (violation !== undefined) out.line(`✗ Your nodes violated "${violation.property}": ${violation.text}`);
   if (failure !== undefined) {
-    const outcome = { kind: 'error', error: failure.error } as const;
+    const outcome = { kind: 'error', error: failure } as const;
     out.write(formatReport({ seed: 0, passed: [], untested: [], notes: [], outcome }, getReportOptions(context)));
   }
   const isClean = violation === undefined && failure === undefined;

@@ -73,8 +73,8 @@ export interface ClusterSummary extends Pick<ClusterView, 'leader' | 'term' | 'r
   readonly verdict: EventText;
   /** A lasting problem, which is explained in the footer. */
   readonly alert: string | undefined;
-  /** The fields of `NodeSummary.progress` that a leader reports. */
-  readonly progressFields: readonly ('matchIndex' | 'nextIndex')[];
+  /** Whether a leader reports `NodeSummary.progress`. */
+  readonly hasProgress: boolean;
   /** `HEALTHY` means that every voter follows the leader. An injected fault counts only once the nodes feel its effect. */
   readonly health: 'HEALTHY' | 'DEGRADED' | 'NO LEADER';
   /** The client address (`host:port`) of a running node, if possible of one that follows the leader. It is empty if the nodes do not listen for clients. */
@@ -110,7 +110,7 @@ export interface NodeSummary {
   /** The first entry of each term in the log. */
   readonly terms: readonly LogPosition[];
   /** The leader's replication progress for this node. It is undefined for the leader itself, and while there is no leader. */
-  readonly progress: { readonly matchIndex: number; readonly nextIndex?: number } | undefined;
+  readonly progress?: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
   /** The running election timer. It is present only under `--slow`, since at full speed it restarts several times in each frame. */
   readonly electionTimer?: ElectionTimer | undefined;
 }
@@ -137,7 +137,7 @@ export function summarizeCluster(
     countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
     verdict: VERDICTS[verdict],
     alert: describeRefusal(nodes, quorum),
-    progressFields: ['matchIndex', 'nextIndex'],
+    hasProgress: true,
     health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
     leader,
     term,

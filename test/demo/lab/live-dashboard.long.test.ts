@@ -24,10 +24,11 @@ function openLab(edits: readonly Edit[], pipe = '') {
 test('the hotkeys act on the nodes, and each column shows only what its node has applied', OPTIONS, async () => {
   const { pty, pressAndExpect } = openLab([]);
   await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*oxide-kv lab/);
-  expect(pty.screen()).not.toMatch(/menu|tour|details|nextIndex/);
+  expect(pty.screen()).not.toMatch(/menu|tour|details|matchIndex|nextIndex/);
   await pressAndExpect('2c', /DEGRADED +leader n[^2][^]*n2 ━+ crashed/);
   await pressAndExpect(':set greeting hello\r', /greeting +hello += +– += += +=/);
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
+  await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
   await pressAndExpect(':get greeting\r', /the lab has no such command/);
   await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
   expect(pty.flags()).toEqual(RESTORED);
@@ -46,6 +47,31 @@ test(
     expect(pty.flags()).toEqual(RESTORED);
   },
 );
+
+test('a node that ignores commands and does not persist is told which stages it lacks', OPTIONS, async () => {
+  const { pressAndExpect } = openLab([
+    ['onCommand(command: string) {', 'onCommand(command: string) { return;'],
+    ['Object.assign(this, saved);', ''],
+  ]);
+  await pressAndExpect('Enter', /HEALTHY/);
+  await pressAndExpect('w', /n\d got a command, but its log[^]*stage 2/);
+  await pressAndExpect('r', /n\d forgot term \d+[^]*stage 4/);
+});
+
+test('a cluster in term 0 is not sent to stage 1 while a timer is running', OPTIONS, async () => {
+  const slow = openLab([['150 + 150 * this.io.random()', '1e9']]);
+  await slow.pressAndExpect('Enter', /NO LEADER/);
+  // The event shows that several seconds have passed.
+  await expect
+    .poll(() => (slow.pty.sendKeys('h'), slow.pty.screen()), { interval: 500, timeout: 60_000 })
+    .toMatch(/\b([4-9]|\d\d)\.\d › +every link/);
+  expect(slow.pty.screen()).not.toMatch(/stage 1/);
+});
+
+test('a cluster without timers is sent to stage 1', OPTIONS, async () => {
+  const idle = openLab([["this.io.setTimer('election', 150 + 150 * this.io.random());", '']]);
+  await idle.pressAndExpect('Enter', /No node has a running timer.*stage 1/);
+});
 
 const WINS_ALONE: Edit = [
   'const lastLogIndex = this.lastIndex;',

@@ -8,8 +8,9 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { NetworkFaults } from '../../../cluster/network-faults.ts';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
+import type { CodeError } from '../protocol.ts';
 import { explainExit, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
-import type { LiveEvent, LiveFailure, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
+import type { LiveEvent, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /**
@@ -27,7 +28,7 @@ export class LiveCluster {
   /** Resolves when all nodes have run their constructors, or when the cluster has ended. */
   readonly started: Promise<unknown>;
   /** Resolves when the threads and their directories are gone: with the error that ended them, or with nothing after `close()`. */
-  readonly ended: Promise<LiveFailure | undefined>;
+  readonly ended: Promise<CodeError | undefined>;
   readonly #child: ChildProcess;
 
   constructor(path: string, onEvent: (event: LiveEvent) => void) {
@@ -45,7 +46,7 @@ export class LiveCluster {
       onEvent({ node, text, tone: 'action' });
     });
     for (const id of NODE_IDS) this.network.add(id);
-    let failure: LiveFailure | undefined;
+    let failure: CodeError | undefined;
     let stderr = '';
     child.stderr?.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
     child.on('error', (error) => (stderr = String(error)));
@@ -57,10 +58,9 @@ export class LiveCluster {
     });
     this.ended = new Promise((onClose) => child.on('close', onClose)).then(() => {
       rmSync(directory, { recursive: true, force: true });
-      return failure ?? (child.killed ? undefined : { node: 0, error: explainExit(stderr) });
+      return failure ?? (child.killed ? undefined : explainExit(stderr));
     });
-    const firstView = new Promise((onView) => child.once('message', onView));
-    this.started = Promise.race([firstView, this.ended]);
+    this.started = Promise.race([new Promise((onView) => child.once('message', onView)), this.ended]);
   }
 
   /** A crash ends the node's thread wherever it is. A restart of a running node crashes it first. */

@@ -1,5 +1,6 @@
 /** The plain data that a live cluster and its supervisor exchange. Texts from the student's code are already safe for a terminal. */
 import type { LinkView } from '../../../cluster/view.ts';
+import type { EventLine } from '../../tui/dashboard-state.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
 import type { Property } from '../safety.ts';
 
@@ -8,10 +9,11 @@ export const NODE_IDS: readonly number[] = [1, 2, 3, 4, 5];
 export type NodeAction = 'crash' | 'restart' | 'freeze' | 'thaw';
 
 /** A node after its last checked step. A crashed node keeps the fields that it had, and has no `threadId`. */
-export interface LiveNodeView extends Omit<NodeState, 'log'> {
+export interface LiveNodeView extends Omit<NodeState, 'log' | 'matchIndex'> {
   readonly id: number;
   readonly status: 'running' | 'frozen' | 'crashed';
   readonly threadId: number | undefined;
+  readonly timerCount: number;
   readonly lastIndex: number;
   /** The first entry of each term in the log. */
   readonly terms: readonly { readonly index: number; readonly term: number }[];
@@ -32,17 +34,7 @@ export interface LiveView {
 }
 
 /** Something that happened. Node 0 stands for the whole cluster. The tone `muted` marks the output of `console.log`. */
-export interface LiveEvent {
-  readonly node: number;
-  readonly text: string;
-  readonly tone: 'action' | 'good' | 'warning' | 'bad' | 'muted';
-}
-
-/** An error that ends the cluster. `node` is 0 if the error cannot be attributed to one node. */
-export interface LiveFailure {
-  readonly node: number;
-  readonly error: CodeError;
-}
+export type LiveEvent = Omit<EventLine, 'atMs'>;
 
 export type SupervisorInput =
   | { readonly kind: 'act'; readonly action: NodeAction; readonly node: number }
@@ -52,5 +44,6 @@ export type SupervisorInput =
 export interface SupervisorOutput {
   readonly view: LiveView;
   readonly events: readonly LiveEvent[];
-  readonly failure: LiveFailure | undefined;
+  /** The error that ends the cluster. */
+  readonly failure: CodeError | undefined;
 }

@@ -15,8 +15,9 @@ import { Timeline } from '../../tui/timeline.ts';
 import { LiveCluster } from './cluster.ts';
 import type { LiveNodeView } from './protocol.ts';
 
-/** A cluster that is still in term 0 after this time probably has no election timer. */
-const FIRST_ELECTION_MS_MAX = 3000;
+/** A leader may collect commands before it appends them, but hardly for this long. */
+const APPEND_MS_MAX = 2000;
+const IDLE_ALERT = 'No node has a running timer. Press q, and begin with stage 1 of "oxide-kv lab".';
 
 export class LiveSource implements DashboardSource {
   readonly controls: Controls = {
@@ -31,6 +32,7 @@ export class LiveSource implements DashboardSource {
   #window: KeyspaceWindow = { filter: '', offset: 0, count: 1 };
   #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
   #writeCount = 0;
+  #appendTimer: NodeJS.Timeout | undefined;
 
   /** Starts the cluster, which the caller must close. */
   constructor(path: string, onEvent: (event: EventLine) => void) {
@@ -42,7 +44,7 @@ export class LiveSource implements DashboardSource {
     const atMs = performance.now() - this.#startMs;
     this.timeline.addRevision(atMs, this.cluster.view.committedCount);
     const nodes = this.cluster.view.nodes.map((node) => this.#summarizeNode(node));
-    return { atMs, nodes, summary: this.#summarizeCluster(atMs), keyspace: this.#buildKeyspace() };
+    return { atMs, nodes, summary: this.#summarizeCluster(), keyspace: this.#buildKeyspace() };
   }
 
   updateKeyspace(window: KeyspaceWindow): void {
@@ -61,6 +63,7 @@ export class LiveSource implements DashboardSource {
   }
 
   close(): void {
+    clearTimeout(this.#appendTimer);
     clearInterval(this.#load.timer);
   }
 
@@ -70,6 +73,7 @@ export class LiveSource implements DashboardSource {
     if (kind === 'crash' || kind === 'restart' || kind === 'freeze' || kind === 'thaw') {
       const { id, status } = this.#getNode(action.node);
       if (status === 'crashed' && kind !== 'restart') throw new Error(`n${id} is down. Restart it with r`);
+      if (kind === 'thaw' && status !== 'frozen') throw new Error(`n${id} is not frozen`);
       return this.cluster.act(kind, id);
     }
     if (kind === 'isolate' || kind === 'rejoin') return network[kind](this.#getNode(action.node).id);
@@ -82,7 +86,17 @@ export class LiveSource implements DashboardSource {
     const node = view.nodes[(action.via || view.leader) - 1];
     if (node?.role !== 'leader' || node.status === 'crashed') throw new Error('only a leader takes commands');
     this.cluster.submit(`${action.request.key}=${action.request.value}`, node.id);
+    this.#appendTimer ??= setTimeout(() => this.#warnOfEmptyLog(node), APPEND_MS_MAX);
     return `sent to n${node.id}`;
+  }
+
+  /** A node that has only passed stage 1 ignores commands. The warning is given once, and never about a node that has moved on. */
+  #warnOfEmptyLog({ id, threadId, currentTerm }: LiveNodeView): void {
+    const now = this.#getNode(id);
+    const text = 'got a command, but its log is still empty (stage 2)';
+    if (now.status === 'running' && now.threadId === threadId && now.currentTerm === currentTerm && now.lastIndex === 0)
+      this.timeline.addEvent({ node: id, text, tone: 'warning', atMs: performance.now() - this.#startMs });
+    else this.#appendTimer = undefined;
   }
 
   #setLoad(rate: number): void {
@@ -91,16 +105,13 @@ export class LiveSource implements DashboardSource {
     this.#load = rate === 0 ? { rate } : { rate, timer: setInterval(write, 1000 / rate) };
   }
 
-  #summarizeCluster(atMs: number): ClusterSummary {
+  #summarizeCluster(): ClusterSummary {
     const { nodes, leader, committedCount, violation } = this.cluster.view;
     const term = nodes[leader - 1]?.currentTerm ?? Math.max(...nodes.map(({ currentTerm }) => currentTerm));
     const runningNodes = nodes.filter(({ status }) => status === 'running');
     const followers = runningNodes.filter(({ role, currentTerm }) => role === 'follower' && currentTerm === term);
     const isHealthy = nodes[leader - 1]?.status === 'running' && followers.length === nodes.length - 1;
-    const isIdle = term === 0 && atMs > FIRST_ELECTION_MS_MAX;
-    const idleAlert = isIdle
-      ? 'Every node is in term 0. Press q, and begin with stage 1 of "oxide-kv lab".'
-      : undefined;
+    const idleAlert = term === 0 && nodes.every(({ timerCount }) => timerCount === 0) ? IDLE_ALERT : undefined;
     return {
       title: { wide: `your ${this.#fileName} · real threads over MessageChannel`, narrow: this.#fileName },
       health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
@@ -114,7 +125,7 @@ export class LiveSource implements DashboardSource {
         ? { text: `× violates "${violation.property}"`, tone: 'bad' }
         : { text: 'no violation seen · to search: oxide-kv lab', tone: 'plain' },
       alert: violation ? `${makePrintable(violation.text)} Checking has stopped; run "oxide-kv lab".` : idleAlert,
-      progressFields: ['matchIndex'],
+      hasProgress: false,
       clientAddress: '',
       loadRate: this.#load.rate,
       time: undefined,
@@ -126,7 +137,6 @@ export class LiveSource implements DashboardSource {
     const { id, status, role, currentTerm, votedFor } = node;
     const group = view.nodes.filter((other) => network.getGroupName(other.id) === network.getGroupName(id));
     const networkFault = network.isIsolated(id) ? 'isolated' : 2 * group.length < view.nodes.length && 'minority';
-    const matchIndex = id === view.leader ? undefined : view.nodes[view.leader - 1]?.matchIndex?.[id];
     return {
       ...node,
       role: status === 'crashed' ? 'down' : role,
@@ -136,7 +146,6 @@ export class LiveSource implements DashboardSource {
       term: currentTerm,
       votedFor: votedFor ?? 0,
       firstIndex: 1,
-      progress: matchIndex === undefined ? undefined : { matchIndex },
     };
   }
 

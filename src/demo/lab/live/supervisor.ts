@@ -8,18 +8,17 @@ import type { LinkView } from '../../../cluster/view.ts';
 import { at, unreachable } from '../../../lib/assert.ts';
 import { LinkFaultTable } from '../../../net/faults.ts';
 import type { Location } from '../code-error.ts';
+import { LATENCY_MS } from '../liveness.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
 import { EVENT_SECONDS_MAX, EVENT_TIMEOUT_ERROR, explainExit, HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
 import { SafetyChecker, Violation } from '../safety.ts';
 import { INITIAL_STATE } from '../simulation.ts';
 import type { SourceSnapshot } from '../sources.ts';
-import type { LiveEvent, LiveFailure, LiveNodeView, LiveView, NodeAction, SupervisorInput } from './protocol.ts';
-import { NODE_IDS, type SupervisorOutput } from './protocol.ts';
+import type { LiveEvent, LiveNodeView, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
+import { NODE_IDS } from './protocol.ts';
 import type { StepReport, ThreadConfig, ThreadInput, ThreadOutput } from './thread.ts';
 import { CELL, QUEUED_KIB_MAX } from './thread.ts';
 
-/** The delay that the skeleton promises. */
-const LINK_DELAY_MS = 5;
 const TICK_MS = 100;
 const BUSY_MS_PER_ENTRY = 3;
 /** The limit on all memory of the process. It stops a single step that fills one buffer after another. */
@@ -44,20 +43,21 @@ class LiveNode {
   slowLoop: Location | undefined;
   readonly values: Map<string, string> = new Map();
   appliedCount = 0;
+  timerCount = 0;
 
   constructor(id: number) {
     this.id = id;
   }
 
   toView(): LiveNodeView {
-    const { id, values, appliedCount } = this;
+    const { id, values, appliedCount, timerCount } = this;
     // Until its first step, a restarted node must not count as the leader that it may have been.
-    const worker = this.checkedCount > this.earlierStepCount ? this.worker : undefined;
+    const threadId = this.checkedCount > this.earlierStepCount ? this.worker?.threadId : undefined;
     const { log, ...fields } = this.state;
-    const status = worker === undefined ? 'crashed' : this.cells[CELL.isFrozen] === 1 ? 'frozen' : 'running';
+    const status = threadId === undefined ? 'crashed' : this.cells[CELL.isFrozen] === 1 ? 'frozen' : 'running';
     const terms = [];
     for (const [i, { term }] of log.entries()) if (term !== log[i - 1]?.term) terms.push({ index: i + 1, term });
-    return { ...fields, id, status, threadId: worker?.threadId, lastIndex: log.length, terms, values, appliedCount };
+    return { ...fields, id, status, threadId, lastIndex: log.length, terms, values, appliedCount, timerCount };
   }
 }
 
@@ -73,7 +73,7 @@ export class Supervisor {
   #committedCount = 0;
   readonly #events: LiveEvent[] = [];
   #violation: LiveView['violation'];
-  #failure: LiveFailure | undefined;
+  #failure: CodeError | undefined;
   /** Says which node last lost state in a restart. */
   #lossText = '';
   #isSending = false;
@@ -111,7 +111,7 @@ export class Supervisor {
       for (const to of NODE_IDS) {
         const faults = faultyLinks.find((link) => link.from === from && link.to === to);
         const { blocked = false, loss = 0, delayMs = 0 } = faults ?? {};
-        this.#links.set(from, to, { blocked, loss, delayMs: LINK_DELAY_MS + delayMs });
+        this.#links.set(from, to, { blocked, loss, delayMs: LATENCY_MS + delayMs });
       }
     }
   }
@@ -187,8 +187,9 @@ export class Supervisor {
     }
   }
 
-  #checkStep(node: LiveNode, { isStart, fields, keptCount, newEntries, effects }: StepReport): void {
+  #checkStep(node: LiveNode, { isStart, fields, keptCount, newEntries, effects, timerCount }: StepReport): void {
     const { id, state: before } = node;
+    node.timerCount = timerCount;
     const isLogKept = keptCount === before.log.length && newEntries.length === 0;
     node.state = { ...fields, log: isLogKept ? before.log : before.log.slice(0, keptCount).concat(newEntries) };
     if (isStart) this.#describeStart(node, before);
@@ -216,9 +217,9 @@ export class Supervisor {
       log.length < before.log.length && `${before.log.length - log.length} of its entries`,
     ].filter((loss) => loss !== false);
     if (losses.length === 0) return;
-    const text = `forgot ${new Intl.ListFormat('en').format(losses)} in a restart`;
+    const text = `forgot ${new Intl.ListFormat('en').format(losses)}`;
     this.#log(node.id, `${text} (io.persist is stage 4)`, 'warning');
-    this.#lossText = ` Earlier, n${node.id} ${text}: only what it gives to io.persist survives (stage 4).`;
+    this.#lossText = ` Earlier, n${node.id} ${text} in a restart: only what it gives to io.persist survives (stage 4).`;
   }
 
   #describeStep({ id, state: { role, currentTerm } }: LiveNode, before: NodeState, keptCount: number): void {
@@ -247,7 +248,7 @@ export class Supervisor {
 
   #fail(node: LiveNode | undefined, error: CodeError): void {
     const location = error.kind === 'limit' ? node?.slowLoop : undefined;
-    this.#failure ??= { node: node?.id ?? 0, error: { ...(location && { location }), ...error } };
+    this.#failure ??= { ...(location && { location }), ...error };
     this.#publish();
   }
 

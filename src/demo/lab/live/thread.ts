@@ -60,6 +60,7 @@ export interface StepReport {
   /** The step that sent the message which this step received. */
   readonly cause: { readonly node: number; readonly step: number } | undefined;
   readonly isStart: boolean;
+  readonly timerCount: number;
   readonly fields: Omit<NodeState, 'log'>;
   /** The log consists of the first `keptCount` entries of the log that this thread last reported, and `newEntries`. */
   readonly keptCount: number;
@@ -156,27 +157,24 @@ export class NodeThread {
       writeFileSync(`${this.#config.stateFile}.new`, `${JSON.stringify({ cause })}\n${saved.json}`);
       renameSync(`${this.#config.stateFile}.new`, this.#config.stateFile);
     }
+    for (const effect of effects) {
+      if (effect.kind !== 'setTimer' && effect.kind !== 'clearTimer') continue;
+      const { name } = effect;
+      clearTimeout(this.#timers.get(name));
+      const fire = (): void => this.#handle({ kind: 'timer', name });
+      if (effect.kind === 'clearTimer') this.#timers.delete(name);
+      else this.#timers.set(name, setTimeout(fire, Math.min(effect.delayMs, TIMER_DELAY_MS_MAX)));
+    }
+    if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
     // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
     const keptCount = countCommonEntries(this.#state?.log ?? [], log);
     const shownEffects = effects.filter((effect) => effect.kind === 'apply' || effect.kind === 'print');
-    const isStart = event.kind === 'start';
-    this.#report({ cause, isStart, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
+    const step = { cause, isStart: event.kind === 'start', timerCount: this.#timers.size };
+    this.#report({ ...step, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
     this.#state = newState;
     this.#step += 1;
-    for (const effect of effects) {
-      if (effect.kind === 'send') this.#send(effect.to, effect.json);
-      if (effect.kind !== 'setTimer' && effect.kind !== 'clearTimer') continue;
-      const { name } = effect;
-      clearTimeout(this.#timers.get(name));
-      if (effect.kind === 'clearTimer') this.#timers.delete(name);
-      else
-        this.#timers.set(
-          name,
-          setTimeout(() => this.#handle({ kind: 'timer', name }), Math.min(effect.delayMs, TIMER_DELAY_MS_MAX)),
-        );
-    }
-    if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
+    for (const effect of effects) if (effect.kind === 'send') this.#send(effect.to, effect.json);
   }
 
   #send(to: number, json: string): void {

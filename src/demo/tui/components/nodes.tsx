@@ -4,12 +4,13 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../../cluster/cluster-view.ts';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
-import type { ClusterSummary, NodeSummary } from '../dashboard-state.ts';
+import type { NodeSummary } from '../dashboard-state.ts';
 import { alignLeft, alignRight, clip, drawBar, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
 const CARD_WIDTH_MAX = 40;
+const PROGRESS_HEADING = ' matchIndex nextIndex';
 const TIMER_HEADING = 'timer      ';
 
 /** A row of cards, one for each node. */
@@ -85,10 +86,8 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
   const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} ${hasTimers ? TIMER_HEADING : ''}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
-  const hasProgress = layout.hasCards || width >= 115;
-  const { progressFields } = dashboard.summary;
-  const progressHeading = ` ${progressFields.join(' ')}`;
-  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? progressHeading.length : 0));
+  const hasProgress = dashboard.summary.hasProgress && (layout.hasCards || width >= 115);
+  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
@@ -97,7 +96,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
       <Box>
         <Muted>{headings}</Muted>
         <Muted>{formatIndexes(logLayout)}</Muted>
-        {hasProgress && <Muted>{progressHeading}</Muted>}
+        {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
         {nodes.map((node) => (
@@ -111,7 +110,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
             {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
             {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
-            {hasProgress && <Span>{formatProgress(node, progressFields)}</Span>}
+            {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
         ))}
       </Box>
@@ -134,8 +133,8 @@ function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: nu
   );
 }
 
-function formatProgress({ progress }: NodeSummary, fields: ClusterSummary['progressFields']): string {
-  return fields.map((field) => alignRight(progress?.[field] ?? '', field.length + 1)).join('');
+function formatProgress({ progress }: NodeSummary): string {
+  return alignRight(progress?.matchIndex ?? '', 11) + alignRight(progress?.nextIndex ?? '', 10);
 }
 
 /** Lists all faults if they fit. Otherwise it shows the first fault and the number of the others. */

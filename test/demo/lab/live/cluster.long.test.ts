@@ -125,7 +125,7 @@ describe('a live cluster', () => {
     ],
   ])('ends with the reason for %s', async (_, body, message, line) => {
     const failure = await startCluster(writeFiles(createNodeSource(body))).ended;
-    expect(failure?.error.message).toMatch(message);
-    expect(failure?.error.location?.line).toBe(line);
+    expect(failure?.message).toMatch(message);
+    expect(failure?.location?.line).toBe(line);
   });
 });
