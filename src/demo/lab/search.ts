@@ -127,7 +127,7 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
 /**
  * Checks a program stage by stage, until one fails. The same program and seed give the same result.
  * @example
- * const { outcome } = checkProgram(program, { seed: 1 });
+ * const { outcome } = checkProgram(loadedProgram, { seed: 1 });
  * if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
 export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {

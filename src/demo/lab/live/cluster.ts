@@ -15,6 +15,8 @@ import { NODE_IDS } from './protocol.ts';
 
 /**
  * @example
+ * import { LiveCluster } from './cluster.ts';
+ *
  * const cluster = new LiveCluster('raft.ts', (event) => console.log(event.text));
  * await cluster.started;
  * cluster.act('crash', 1);
