@@ -70,9 +70,9 @@ export default defineConfig(({ mode }) => ({
   test: {
     include:
       mode === 'long'
-        ? ['test/**/*.long.test.ts', ...listFilesWithLongTests()]
+        ? ['test/**/*.long.test.{ts,tsx}', ...listFilesWithLongTests()]
         : ['test/**/*.test.ts', 'test/**/*.test.tsx'],
-    exclude: mode === 'quick' ? [...defaultExclude, '**/*.long.test.ts'] : defaultExclude,
+    exclude: mode === 'quick' ? [...defaultExclude, '**/*.long.test.{ts,tsx}'] : defaultExclude,
     runner: 'test/support/runner.ts',
     globalSetup: ['test/support/build.ts'],
     // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.

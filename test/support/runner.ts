@@ -48,7 +48,7 @@ export default class LongTestFilterRunner extends TestRunner {
   override onCollectStart(file: RunnerTestFile): void {
     super.onCollectStart(file);
     const mode = process.env['MODE'];
-    if ((mode !== 'quick' && mode !== 'long') || file.filepath.endsWith('.long.test.ts')) return;
+    if ((mode !== 'quick' && mode !== 'long') || file.filepath.includes('.long.test.')) return;
     // Vitest reports the tests before it calls a subclass's onCollected(), so the selection has to wrap its function.
     const report = this.onCollected;
     this.onCollected = (files) => {
