@@ -152,7 +152,7 @@ export class Supervisor {
     Object.assign(node, { worker, cells, earlierStepCount: stepCount, busyTickCount: 0, slowLoop: undefined });
     worker.on('error', (error) => this.#fail(node, explainExit(String(error))));
     worker.on('message', (output: ThreadOutput) => {
-      if ('error' in output) return this.#fail(node, output.error);
+      if ('error' in output) return this.#fail(undefined, output.error);
       if ('slowLoop' in output) return void (node.slowLoop = output.slowLoop);
       if ('snapshot' in output) {
         this.#snapshot = output.snapshot;
@@ -246,8 +246,9 @@ export class Supervisor {
     if (this.#events.length < EVENTS_PER_TICK_MAX / (tone === 'muted' ? 2 : 1)) this.#events.push({ node, text, tone });
   }
 
-  #fail(node: LiveNode | undefined, error: CodeError): void {
-    const location = error.kind === 'limit' ? node?.slowLoop : undefined;
+  /** @param stuckNode a node whose step never ended. A loop in a step that did end may only have been slowed by a busy machine. */
+  #fail(stuckNode: LiveNode | undefined, error: CodeError): void {
+    const location = error.kind === 'limit' ? stuckNode?.slowLoop : undefined;
     this.#failure ??= { ...(location && { location }), ...error };
     this.#publish();
   }

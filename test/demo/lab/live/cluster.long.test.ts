@@ -109,6 +109,15 @@ describe('a live cluster', () => {
       /timers/,
       undefined,
     ],
+    [
+      'ever more timers, without blaming a loop that was merely slow',
+      `for (let i = 0; i < 400; i++) {
+        if (i === 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 25);
+        this.io.setTimer(String(this.io.random()), 1);
+      }`,
+      /timers/,
+      undefined,
+    ],
     ['a syntax error', 'let let;', /./, 7],
     ['one huge allocation', 'if (this.io.id === 1) this.x = "x".repeat(2e8).split("");', /out of memory/, undefined],
     [
