@@ -1,7 +1,7 @@
 /** Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is saved. */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { SaveWatcher } from '../../src/cli/save-watcher.ts';
@@ -34,6 +34,12 @@ function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise
   onTestFinished(async () => void (await interrupt()));
   return { ...context, interrupt };
 }
+
+test.each([[[]], [['run']]])('lab %j rejects a directory, and suggests the file in it', async (action) => {
+  const path = createStudentFile(SKELETON);
+  const { code, err } = await runInProcess(['lab', ...action, dirname(path)]);
+  expect({ code, err }).toEqual({ code: 64, err: expect.stringContaining(path) });
+});
 
 test('init writes the starter file, and never overwrites an existing file', async () => {
   const path = createStudentFile();

@@ -1,6 +1,6 @@
 /** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
-import { existsSync, writeFileSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { existsSync, statSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
 import { LiveSource } from '../../demo/lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../demo/lab/protocol.ts';
@@ -59,6 +59,11 @@ export const command: CliCommand = {
       throw new UsageError(
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
+      );
+    if (statSync(path).isDirectory())
+      throw new UsageError(
+        `"${path}" is a directory`,
+        `Give the file of your node, such as ${join(path, DEFAULT_FILE)}`,
       );
     if (isLive) return await runLive(path, args, context);
     const stopController = new AbortController();
