@@ -150,9 +150,8 @@ async function measureShapes(): Promise<void> {
 }
 
 async function measureLive(): Promise<void> {
-  const correctNodes = new Map([...SOLUTIONS, ...SHAPES].map((fixture) => [fixture.file ?? fixture.name, fixture]));
   const seed = Number(values['first-seed']);
-  for (const fixture of [...correctNodes.values(), ...LIVE_BUGS].filter(isChosen)) {
+  for (const fixture of [...SOLUTIONS, ...SHAPES, ...LIVE_BUGS].filter(isChosen)) {
     const isWrong = LIVE_BUGS.includes(fixture);
     await withCluster(fixture, async (cluster) => {
       const error = await runRandomFaults(cluster, seed, isWrong ? 2000 : 30).then(() => '', String);
