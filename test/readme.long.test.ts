@@ -5,9 +5,11 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { BIN, CliProcess } from './cli/processes.ts';
 import { startCluster, until } from './cluster/support.ts';
 import { installNode, installPackage } from './support/npm-packages.ts';
+import { findFreePorts } from './support/ports.ts';
 import {
   ROOT,
   maskNumbers,
@@ -18,6 +20,7 @@ import {
   runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
+import { requirePrograms } from './support/requirements.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -104,3 +107,26 @@ test('node-cron runs each occurrence of a job on only one of several servers', a
   await until('the job has run several times', () => servers.flat().length > 3);
   expect(new Set(servers.flat()).size).toBe(servers.flat().length);
 }, 300_000);
+
+test('three terminals form a cluster, which answers the documented requests', requirePrograms('nc'), async () => {
+  const firstPort = await findFreePorts(6);
+  const localize = (line: string): string =>
+    line
+      .replace('npx oxide-kv', `'${process.execPath}' '${BIN}'`)
+      .replaceAll(
+        /(?<=127\.0\.0\.1[: ])([89])00(\d)/g,
+        (_, kind, id) => `${firstPort + (kind === '8' ? -1 : 2) + Number(id)}`,
+      );
+  const options = { program: 'sh', cwd: folder, env: { OXIDE_KV_ENDPOINT: localize('127.0.0.1:9001') } };
+  const runShell = (line: string): CliProcess => new CliProcess(['-c', line], options);
+  const lines = findCodeBlocks('three-terminals').join('').trimEnd().split('\n');
+  const nodes = lines.map((line) => runShell(`exec ${localize(line)}`));
+  onTestFinished(async () => void (await Promise.all(nodes.map((node) => node.stop()))));
+  expect(await runShell(localize('npx oxide-kv status --wait 60s')).finished).toMatchObject({ exitStatus: 0 });
+  const [requests = ''] = findCodeBlocks('first-requests');
+  let transcript = '';
+  for (const [prompt, command = ''] of requests.matchAll(/^\$ (.*)\n/gm))
+    transcript += prompt + (await runShell(localize(command)).finished).out;
+  expect(transcript).toContain('hello');
+  expect(transcript).toBe(requests);
+});
