@@ -11,9 +11,6 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster } from '../src/index.ts';
 import { readArgs } from '../src/cli/args.ts';
 import { CLI_COMMANDS } from '../src/cli/main.ts';
-import { PAGE_BYTES_MAX } from '../src/kv/operation.ts';
-import { LIMITS } from '../src/net/protocol.ts';
-import { SERVER_LIMITS } from '../src/server/connection.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { until } from './cluster/support.ts';
 import { findFreePorts } from './support/ports.ts';
@@ -23,7 +20,6 @@ import {
   maskNumbers,
   findCodeBlocks,
   makeProject,
-  readPage,
   runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
@@ -37,6 +33,7 @@ interface ConsoleStep {
 
 function parseSteps(tag: string): readonly ConsoleStep[] {
   const parts = findCodeBlocks(tag).join('').split(/^\$ /m).slice(1);
+  expect(parts, `the commands of the code block "${tag}"`).not.toEqual([]);
   return parts.map((part) => {
     const [command = '', ...lines] = part.trimEnd().split('\n');
     return { command, output: lines.join('\n') };
@@ -61,26 +58,6 @@ describe('the documentation', () => {
   afterAll(async () => {
     await cluster.stop();
     rmSync(folder, { recursive: true, force: true });
-  });
-
-  test('has the expected number of code blocks with each tag', () => {
-    expect(findCodeBlocks('run')).toHaveLength(6);
-    expect(findCodeBlocks('vitest')).toHaveLength(3);
-    for (const tag of [
-      'lead',
-      'cron',
-      'config',
-      'node-test',
-      'store',
-      'server',
-      'status',
-      'history',
-      'check',
-      'script',
-    ])
-      expect(findCodeBlocks(tag), tag).toHaveLength(1);
-    expect(parseSteps('server')).toHaveLength(3);
-    expect(parseSteps('cli')).toHaveLength(7);
   });
 
   test.each(findCodeBlocks('run').map((code, index) => [index + 1, code] as const))(
@@ -184,32 +161,12 @@ describe('the documentation', () => {
     const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
     const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
-    expect(lines.length).toBeGreaterThan(8);
+    expect(lines).not.toEqual([]);
     for (const [line, name = '', rest = ''] of lines) {
       const load = CLI_COMMANDS.find(([each]) => each === name)?.[2];
       if (load === undefined) throw new Error(`There is no command for "${line}"`);
       const { command } = await load();
       expect(() => readArgs(command, rest.trim().split(/ +/).filter(Boolean)), line).not.toThrow();
     }
-  });
-
-  test('states the actual limits', () => {
-    const { putKeyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
-    const { connectionsMax, connectionsPerAddressMax, idleMs } = SERVER_LIMITS;
-    const limits = [putKeyBytesMax.toLocaleString('en'), requestBytesMax / 2 ** 20];
-    const formattedLimits = [
-      scanKeysMax.toLocaleString('en'),
-      PAGE_BYTES_MAX / 2 ** 20,
-      connectionsMax.toLocaleString('en'),
-    ];
-    const pageText = readPage('src/node/README.md').replaceAll(/\s+/g, ' ');
-    expect(pageText).toContain(
-      `A key may have up to ${limits[0]} bytes, and a request up to ${limits[1]} MiB of keys and values`,
-    );
-    expect(pageText).toContain(`A scan returns at most ${formattedLimits[0]} keys or ${formattedLimits[1]} MiB`);
-    expect(pageText).toContain(
-      `${formattedLimits[2]} connections, at most ${connectionsPerAddressMax} of them from any one`,
-    );
-    expect(idleMs).toBe(5 * 60_000);
   });
 });

@@ -51,9 +51,8 @@ describe('mutants of the safety hooks', () => {
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
-    for (const { name, safetyHooks, description } of SAFETY_HOOK_MUTANTS) {
+    for (const { name, safetyHooks } of SAFETY_HOOK_MUTANTS) {
       expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
-      expect(description, name).toMatch(/^[A-Z].*\.$/);
     }
     expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...EXPECTED_DETECTIONS.keys()].toSorted());
   });

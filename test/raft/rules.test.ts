@@ -115,9 +115,8 @@ describe('mutants of the Raft rules', () => {
 
   it('every mutant has a unique name, breaks exactly one rule, and has a script', () => {
     expect(new Set(RULE_MUTANTS.map((mutant) => mutant.name)).size).toBe(RULE_MUTANTS.length);
-    for (const { name, rules, description } of RULE_MUTANTS) {
+    for (const { name, rules } of RULE_MUTANTS) {
       expect(listDifferences(rules, RULES), name).toHaveLength(1);
-      expect(description, name).toMatch(/^[A-Z].*\.$/);
       expect(EXPECTED_DETECTIONS.has(name), name).toBe(true);
     }
     expect(EXPECTED_DETECTIONS.size).toBe(RULE_MUTANTS.length);

@@ -34,10 +34,16 @@ export const PAGES: readonly string[] = [
   ...README_FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
 ];
 
-/** Returns the code blocks whose opening fence has `tag` after the language name. By default, it searches all pages. */
+/**
+ * Returns the code blocks whose opening fence has `tag` after the language name. By default, it searches all pages.
+ *
+ * @throws if there is no such block, because the test of a missing example would pass without running anything
+ */
 export function findCodeBlocks(tag: string, page = PAGES.join('\n')): readonly string[] {
   const pattern = new RegExp(`^\`\`\`\\w+ ${tag}\\n(.*?)^\`\`\`$`, 'gms');
-  return Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
+  const blocks = Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
+  if (blocks.length === 0) throw new Error(`No code block has the tag "${tag}"`);
+  return blocks;
 }
 
 /**

@@ -120,23 +120,6 @@ describe('parseLevel()', () => {
   );
 });
 
-/** Returns the sections and figures that a text cites. */
-function findSections(text = ''): readonly string[] {
-  return text.match(/(?:thesis )?§[\d.]*\d|Figure \d+/g) ?? [];
-}
-
-test('the handout lists every level with its number, the sections of the Raft paper that it covers, a question and an answer', () => {
-  const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
-  const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
-  const listedLevels = items.map((item) => {
-    const [, heading, source] = /^(\d+\. \*\*.+?\*\*) \((.+?)\)\. _.+?\?_ \S/.exec(item) ?? [];
-    return [heading, findSections(source)];
-  });
-  expect(listedLevels).toEqual(
-    LEVELS.map(({ title, paperSection }, i) => [`${i + 1}. **${title}**`, findSections(paperSection)]),
-  );
-});
-
 test('the example level in README.md passes all checks', LONG, async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');

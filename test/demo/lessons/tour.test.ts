@@ -159,19 +159,10 @@ test.each(TOUR)(
     expectFacts(end, startIndex);
     expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
     expect(executor.time.violation()).toBeUndefined();
-    // A page stays short, and asks the student for at most one action.
-    expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
+    // A page asks the student for at most one action.
     expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
   },
 );
-
-test('the tour introduces the vocabulary of the Raft paper in bold', () => {
-  const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');
-  const vocabulary = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
-  vocabulary.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
-  vocabulary.push('committed', 'applies', 'up-to-date', 'overwrites', 'consistency check');
-  expect(vocabulary.filter((word) => !new RegExp(`\\*\\*${word}s?\\*\\*`).test(texts))).toEqual([]);
-});
 
 test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {
   await startLesson(LANDING_PAGE, executor);

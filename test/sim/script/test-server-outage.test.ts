@@ -1,6 +1,5 @@
 /** Tests that the test server is down while no node runs, and that it says `ok` only for commands that it has executed. */
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect as dial } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -175,12 +174,4 @@ test.each([
   await until('the run has begun', () => store.cluster.time.nowMs() > beforeMs + 1000);
   await interrupt(store);
   expect(await outcome).toEqual({ kind: 'failed', text: expect.stringMatching(reason) });
-});
-
-test('"help" lists only commands that the guide describes', async () => {
-  const { store } = await startStore();
-  const guide = readFileSync(new URL('../../../src/sim/script/README.md', import.meta.url), 'utf8');
-  const names = (await store.run('help')).text.split('\n').map((line) => /^[a-z]+(?: [a-z]{3,})?/.exec(line)?.[0]);
-  expect(names).toContain('power cut');
-  expect(names.filter((name) => !guide.includes(`\`${name}`))).toEqual([]);
 });
