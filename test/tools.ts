@@ -6,7 +6,6 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['lab', () => import('./bench/lab.ts')],
   ['attack', () => import('./attack/attack.ts')],
   ['bench', () => import('./bench/bench.ts')],
-  ['load', () => import('./bench/load.ts')],
   ['soak', () => import('./bench/soak.ts')],
   ['failover', () => import('./live/failover.ts')],
   ['spurious-elections', () => import('./live/spurious-elections.ts')],
