@@ -1,6 +1,20 @@
 import { describe, expect, it } from 'vitest';
 import { formatJsonLine, formatPlainLine, startPrintingEvents, type LineOutput } from '../../../src/demo/tui/plain.ts';
-import { FakeCluster } from '../../support/fake-cluster.ts';
+import type { ClusterEvent, EventLevel } from '../../../src/cluster/view.ts';
+
+class ScriptedEvents {
+  readonly #listeners = new Set<(event: ClusterEvent) => void>();
+
+  onEvent(listener: (event: ClusterEvent) => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  emit(level: EventLevel, node: number, kind: string, text: string): void {
+    for (const listener of this.#listeners)
+      listener({ atMs: 12_480, node, level, kind, text, detail: { kind: 'notice' } });
+  }
+}
 
 class FakeOutput implements LineOutput {
   text = '';
@@ -24,12 +38,17 @@ class FakeOutput implements LineOutput {
   }
 }
 
-describe('runPlain()', () => {
+describe('startPrintingEvents()', () => {
   it('writes one line for each event of verbosity level 0 or 1, until it is stopped', () => {
-    const cluster = new FakeCluster(5);
+    const cluster = new ScriptedEvents();
     const out = new FakeOutput();
     const stop = startPrintingEvents(cluster, { json: false, out });
-    cluster.setUpGoldenScene();
+    cluster.emit(0, 0, 'partition', 'partition {n1} | {n2 n3 n4 n5}');
+    cluster.emit(1, 3, 'role', 'became candidate in T4: nothing heard from the leader for 312 ms');
+    cluster.emit(1, 3, 'role', 'became leader of T4: votes of n2 n3 n4');
+    cluster.emit(2, 3, 'commit', 'commit 8: acknowledged by n2 n3 n4');
+    cluster.emit(3, 1, 'drop', 'dropped append of T3 to n2: the link is cut');
+    cluster.emit(1, 5, 'crash', 'crashed by the user: memory gone, disk stays');
     stop();
     cluster.emit(1, 1, 'role', 'too late');
     expect(out.text).toBe(
@@ -44,7 +63,7 @@ describe('runPlain()', () => {
   });
 
   it('writes JSON lines that escape all non-ASCII characters without losing any', () => {
-    const cluster = new FakeCluster(3);
+    const cluster = new ScriptedEvents();
     const out = new FakeOutput();
     startPrintingEvents(cluster, { json: true, out });
     const text = 'set x \u001b]52;c;QQ==\u0007\u009b31m\u202e漢\ud83d';
@@ -61,7 +80,7 @@ describe('runPlain()', () => {
   });
 
   it('drops and counts events while the output stream is full', () => {
-    const cluster = new FakeCluster(3);
+    const cluster = new ScriptedEvents();
     const out = new FakeOutput();
     startPrintingEvents(cluster, { json: false, out });
     out.isFull = true;

@@ -1,16 +1,25 @@
 // Tests `PastViews`, which keeps earlier views of the cluster so that the user can step back through them.
-import { describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
 import type { Position } from '../../../src/sim/time-travel/recording.ts';
 import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
-import { FakeCluster } from '../../support/fake-cluster.ts';
+import { runCommands, withExecutor } from './traced-executor.ts';
 import { LONG } from '../../support/long.ts';
 
 const TIME = { isRunning: true, isPast: false, speed: 1 };
 
+let clusterView: ClusterViewWithTime;
+
+beforeAll(async () => {
+  clusterView = await withExecutor({ isTraced: false }, async (executor, cluster) => {
+    await runCommands(executor, 'run 1s');
+    return cluster.view();
+  });
+});
+
 /** Returns a separate copy of the view, as if it came from another thread. */
-function createView(cluster: FakeCluster, atMs: number): ClusterViewWithTime {
-  return { ...structuredClone(cluster.view()), atMs, time: TIME };
+function createView(atMs: number): ClusterViewWithTime {
+  return { ...structuredClone(clusterView), atMs, time: TIME };
 }
 
 function createPosition(atMs: number): Position {
@@ -19,10 +28,9 @@ function createPosition(atMs: number): Position {
 
 /** Creates views at 0, 1, … ms, with an event at each of `eventTimesMs`. */
 function createPastViews(count: number, eventTimesMs: readonly number[]): PastViews {
-  const cluster = new FakeCluster(3);
   const past = new PastViews();
   for (let atMs = 0; atMs < count; atMs++)
-    past.add(createView(cluster, atMs), {
+    past.add(createView(atMs), {
       position: createPosition(atMs),
       hasImportantEvent: eventTimesMs.includes(atMs),
     });
@@ -65,14 +73,14 @@ describe('PastViews', () => {
   });
 
   test('shares unchanged objects between consecutive views', () => {
-    const cluster = new FakeCluster(3);
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
-      past.add(createView(cluster, atMs), { position: createPosition(atMs), hasImportantEvent: false });
+      past.add(createView(atMs), { position: createPosition(atMs), hasImportantEvent: false });
     past.stepBack('turn');
     const laterStatus = past.shownView?.nodes[0]?.status;
     past.stepBack('turn');
     const earlierStatus = past.shownView?.nodes[0]?.status;
+    expect(laterStatus?.local.log.length).toBeGreaterThan(0);
     expect(laterStatus?.local.log).toBe(earlierStatus?.local.log);
     expect(laterStatus?.local.terms).toBe(earlierStatus?.local.terms);
   });
