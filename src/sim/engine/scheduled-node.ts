@@ -6,7 +6,9 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
 import { NodeClock } from '../../lib/node-clock.ts';
-import type { NodeOutput, Observation } from './host.ts';
+import type { HostCall, NodeOutput, Observation } from './host.ts';
+
+type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 
 export interface QueuedRequest {
   readonly id: number;
@@ -119,6 +121,23 @@ export class ScheduledNode {
     this.newlyConnectedPeers.clear();
     this.inboxFrames = [];
     return turnInput;
+  }
+
+  buildTimersOnlyTurn(atMs: number): Turn {
+    const nowMs = this.clock.read(atMs);
+    const input = { connectedPeers: [], frames: [], requests: [] };
+    return { kind: 'turn', nowMs, clockRate: this.clock.rate, stalledMs: 0, hasAllInput: false, ...input };
+  }
+
+  takeFullTurn(atMs: number): Turn {
+    const { nowMs, connectedPeers, frames } = this.turnInput ?? this.takeInput(atMs);
+    this.turnInput = undefined;
+    const { requests, firesElectionTimer } = this;
+    this.requests = [];
+    this.firesElectionTimer = false;
+    const stalledMs = this.clock.read(atMs) - nowMs;
+    const input = { connectedPeers, frames, requests, firesElectionTimer };
+    return { kind: 'turn', nowMs, clockRate: this.clock.rate, stalledMs, hasAllInput: true, ...input };
   }
 
   /** Returns when the node's next turn is due, which is never before `nowMs`. */

@@ -45,8 +45,6 @@ import { formatFrame, formatMessage, describeResult, formatTraceLine } from './t
 /** What a client receives: a reply, or `'lost'` if the node crashed before it replied. */
 export type ClientResponse = Reply | 'lost';
 
-type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
-
 type Event =
   | FrameInFlight
   | { readonly kind: 'turn'; readonly node: ScheduledNode; readonly turnSeq: number }
@@ -479,29 +477,12 @@ export class Scheduler {
     this.#countEvent(3, node.id);
     const isTimersOnly = node.wasPaused && this.#timing.runsTimersFirst && node.hasInput;
     node.wasPaused = false;
-    const call = isTimersOnly ? this.#buildTimersOnlyTurn(node) : this.#buildFullTurn(node);
+    const call = isTimersOnly ? node.buildTimersOnlyTurn(this.nowMs) : node.takeFullTurn(this.nowMs);
     if (isTimersOnly)
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'resumes and runs its timers before reading its input'));
     for (const peer of call.connectedPeers)
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
     this.#finishTurn(node, this.#host.call(node.id, call));
-  }
-
-  #buildTimersOnlyTurn({ clock }: ScheduledNode): Turn {
-    const nowMs = clock.read(this.nowMs);
-    const input = { connectedPeers: [], frames: [], requests: [] };
-    return { kind: 'turn', nowMs, clockRate: clock.rate, stalledMs: 0, hasAllInput: false, ...input };
-  }
-
-  #buildFullTurn(node: ScheduledNode): Turn {
-    const { nowMs, connectedPeers, frames } = node.turnInput ?? node.takeInput(this.nowMs);
-    node.turnInput = undefined;
-    const { requests, firesElectionTimer } = node;
-    node.requests = [];
-    node.firesElectionTimer = false;
-    const stalledMs = node.clock.read(this.nowMs) - nowMs;
-    const input = { connectedPeers, frames, requests, firesElectionTimer };
-    return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, hasAllInput: true, ...input };
   }
 
   #finishTurn(node: ScheduledNode, result: HostResult): void {
