@@ -95,13 +95,6 @@ export class ScheduledNode {
     this.random = random;
   }
 
-  /** Changes the rate of the node's clock, and moves the next timer accordingly. */
-  setClockRate(rate: number, nowMs: number): void {
-    const localTimerMs = this.clock.read(this.timerMs);
-    this.clock.setRate(rate, nowMs);
-    this.timerMs = this.clock.toTrueTime(localTimerMs);
-  }
-
   get hasInput(): boolean {
     return (
       this.inboxFrames.length > 0 ||

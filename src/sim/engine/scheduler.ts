@@ -356,6 +356,15 @@ export class Scheduler {
     this.#scheduleTurn(node);
   }
 
+  /** Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later. */
+  setClockRate(id: NodeId, rate: number): void {
+    const node = this.node(id);
+    const deadlineMs = node.clock.read(node.timerMs);
+    node.clock.setRate(rate, this.nowMs);
+    node.timerMs = node.clock.toTrueTime(deadlineMs);
+    this.#scheduleTurn(node);
+  }
+
   /** Fires the election timer of a running node at once, or as soon as the node has finished its current turn. */
   fireElectionTimer(id: NodeId): void {
     const node = this.node(id);

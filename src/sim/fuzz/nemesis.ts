@@ -234,7 +234,7 @@ export class Nemesis {
       },
       drift: (id, random) => {
         const rate = generateClockRate(random, plan.clockDriftMax);
-        scheduler.node(id).clock.setRate(rate, scheduler.nowMs);
+        scheduler.setClockRate(id, rate);
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
       crashAfterTruncation: (_, random) => {

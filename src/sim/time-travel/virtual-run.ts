@@ -318,7 +318,12 @@ export class VirtualRun {
           HARDWARE_ACTION_TEXTS.disk[action.disk],
         );
       case 'clock':
-        return this.#setClock(action);
+        scheduler.setClockRate(action.node, CLOCK_RATES[action.clock]);
+        return this.#options.logAction(
+          action.node,
+          { kind: 'clock', clock: action.clock },
+          HARDWARE_ACTION_TEXTS.clock[action.clock],
+        );
       case 'command':
         return;
       case 'request': {
@@ -334,15 +339,6 @@ export class VirtualRun {
       default:
         return unreachable(action);
     }
-  }
-
-  #setClock({ node: id, clock }: Extract<VirtualAction, { readonly kind: 'clock' }>): void {
-    const scheduler = this.#scheduler;
-    const node = scheduler.node(id);
-    node.setClockRate(CLOCK_RATES[clock], scheduler.nowMs);
-    // If the clock is now faster, the node's next turn is due earlier. `resume()` reschedules that turn.
-    if (node.pausedUntilMs <= scheduler.nowMs) scheduler.resume(id);
-    this.#options.logAction(id, { kind: 'clock', clock }, HARDWARE_ACTION_TEXTS.clock[clock]);
   }
 
   /** Applies the user's faults to the scheduler's network. */

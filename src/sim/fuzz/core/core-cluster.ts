@@ -292,6 +292,12 @@ export class CoreCluster {
     this.runTurn(node, [{ kind: 'persisted', seq: oldestPending.seq + persistedCount - 1 }]);
   }
 
+  /** Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later. */
+  setClockRate(node: Replica, rate: number): void {
+    node.clock.setRate(rate, this.time.nowMs);
+    if (node.raft !== undefined) this.#scheduleTimer(node);
+  }
+
   /** Lets the timer of a node fire again. */
   unfreezeTimer(node: Replica): void {
     node.isTimerFrozen = false;
@@ -384,7 +390,7 @@ export class CoreCluster {
     node.timerLatenessFraction = this.#random.fraction();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
-    // The conversion between clocks has rounding errors.
+    // The clock may have slowed down since the timer was set. The margin covers rounding errors.
     if (nowMs + 1e-6 < deadlineMs) return this.#scheduleTimer(node);
     node.core.step(Math.max(nowMs, deadlineMs), { kind: 'tick' });
     this.#finishTurn(node, false);

@@ -42,7 +42,7 @@ function endFaults(cluster: CoreCluster, random: Random): void {
   cluster.delayedSyncReportChance = 0;
   for (const link of cluster.network.links) link.heal(LINK_LATENCY_MS_MIN, LINK_JITTER_MS);
   for (const node of cluster.nodes) {
-    node.clock.setRate(1, cluster.time.nowMs);
+    cluster.setClockRate(node, 1);
     node.syncSpeed = HEALTHY_SYNC_SPEED;
     node.isDiskStalled = false;
     node.shouldFailNextSync = false;

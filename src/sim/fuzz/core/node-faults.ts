@@ -106,9 +106,8 @@ export const NODE_FAULTS: Readonly<
     for (const node of nodes) fault.cluster.compact(node, trailingEntries);
     return `compact ${formatNodes(nodes)}`;
   },
-  'uneven clocks': (fault) => {
-    const { nodes, time, plan } = fault.cluster;
-    for (const node of nodes) node.clock.setRate(generateClockRate(fault.random, plan.clockDriftMax), time.nowMs);
+  'uneven clocks': ({ cluster, random }) => {
+    for (const node of cluster.nodes) cluster.setClockRate(node, generateClockRate(random, cluster.plan.clockDriftMax));
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
@@ -133,7 +132,7 @@ export const NODE_FAULTS: Readonly<
   clock: (fault) => {
     const node = fault.pickVictim();
     const rate = generateClockRate(fault.random, fault.cluster.plan.clockDriftMax);
-    node.clock.setRate(rate, fault.cluster.time.nowMs);
+    fault.cluster.setClockRate(node, rate);
     return `the clock of n${node.id} runs at ${rate.toFixed(3)} times real time`;
   },
   campaign: (fault) => {

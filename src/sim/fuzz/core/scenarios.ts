@@ -129,7 +129,7 @@ class ScenarioPlayer {
 
   #setClockDrift(node: Replica, direction: 1 | -1): void {
     const { cluster } = this.#context;
-    node.clock.setRate(1 + cluster.plan.clockDriftMax * direction, cluster.time.nowMs);
+    cluster.setClockRate(node, 1 + cluster.plan.clockDriftMax * direction);
   }
 
   /** Makes a node campaign repeatedly, until it wins or no attempts are left. */
