@@ -49,16 +49,12 @@ class SlowFirstSequencer extends BaseSequencer {
   }
 }
 
-/**
- * Lists the `.test.ts` files that contain both long and quick tests. It leaves out the files that random.long.test.ts imports,
- * because their tests would otherwise run twice.
- */
-function listFilesWithLongTests(): string[] {
-  const rerunSource = readFileSync(`${ROOT}test/random.long.test.ts`, 'utf8');
+/** Lists the test files that scale their iterations with support/iterations.ts. The long run repeats them with more iterations. */
+function listRandomizedFiles(): string[] {
   return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
-    .filter((path) => /\.test\.tsx?$/.test(path) && !rerunSource.includes(`'${path.replace('.test.ts', '')}'`))
+    .filter((path) => /\.test\.tsx?$/.test(path))
     .map((path) => `test/${path}`)
-    .filter((path) => readFileSync(`${ROOT}${path}`, 'utf8').includes('support/long.ts'));
+    .filter((path) => /support\/(?:iterations|long)\.ts/.test(readFileSync(`${ROOT}${path}`, 'utf8')));
 }
 
 // `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
@@ -70,7 +66,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     include:
       mode === 'long'
-        ? ['test/**/*.long.test.{ts,tsx}', ...listFilesWithLongTests()]
+        ? ['test/**/*.long.test.{ts,tsx}', ...listRandomizedFiles()]
         : ['test/**/*.test.ts', 'test/**/*.test.tsx'],
     exclude: mode === 'quick' ? [...defaultExclude, '**/*.long.test.{ts,tsx}'] : defaultExclude,
     runner: 'test/support/runner.ts',

@@ -58,7 +58,7 @@ function formatChanges(engine: VersionEngine, after: number, upTo: number): stri
 export function describeVersionEngine(
   name: string,
   createEngine: EngineFactory,
-  size?: { readonly sequences: number; readonly steps: number },
+  size: { readonly sequences: number; readonly steps: number },
 ): void {
   describe(`VersionEngine conformance: ${name}`, () => {
     let subject: EngineUnderTest;

@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';
-import { LONG } from '../support/long.ts';
 
 const toBytes = (text: string): Uint8Array => Buffer.from(text, 'latin1');
 
@@ -68,19 +67,4 @@ describe('LineSplitter', () => {
       expect(splitter.unfinishedLine.length).toBe(0);
     },
   );
-
-  test('takes linear time for an endless line that arrives byte by byte', LONG, () => {
-    const splitter = new LineSplitter(1_572_864);
-    const oneByte = toBytes('x');
-    const startedMs = performance.now();
-    for (let i = 0; i < 1_572_864; i++) {
-      splitter.push(oneByte);
-      splitter.next();
-    }
-    expect(splitter.hasOverflowed).toBe(false);
-    splitter.push(oneByte);
-    splitter.next();
-    expect(splitter.hasOverflowed).toBe(true);
-    expect(performance.now() - startedMs).toBeLessThan(10_000);
-  });
 });

@@ -8,7 +8,6 @@ import { Random } from '../../src/lib/random.ts';
 import * as messages from '../../src/net/etcd-messages.ts';
 import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
-import { LONG } from '../support/long.ts';
 
 type AnyMessage = SchemaNode & ProtobufCodec<unknown> & JsonCodec<unknown>;
 const ALL_MESSAGES: readonly AnyMessage[] = Object.values(messages);
@@ -165,7 +164,7 @@ describe('with random values', () => {
     });
   });
 
-  test('corrupted JSON is rejected, or decodes to a value that can be encoded', LONG, () => {
+  test('corrupted JSON is rejected, or decodes to a value that can be encoded', () => {
     checkRandomValues('broken JSON', 25_000, (message, value, random) => {
       const original = message.toJson(value);
       for (let attempt = 0; attempt < 10; attempt++) {

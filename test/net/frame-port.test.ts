@@ -1,4 +1,5 @@
 /** Tests that frames arrive intact through real MessagePorts, and that large ones are transferred instead of copied. */
+import { isDeepStrictEqual } from 'node:util';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, test } from 'vitest';
 import { packFrame } from '../../src/net/msgpack.ts';
@@ -16,7 +17,8 @@ test.each([
   });
   postFrame(port1, frame);
   expect(frame.length).toBe(mode === 'copied' ? byteCount : 0);
-  expect(await receivedFrame).toEqual(expected);
+  // `toEqual` would take a second for the large frame.
+  expect(isDeepStrictEqual(await receivedFrame, expected)).toBe(true);
   port1.close();
 });
 

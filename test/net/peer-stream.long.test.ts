@@ -14,9 +14,7 @@ import { PeerCall } from '../../src/net/peer-stream.ts';
 import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
 import { generateValue } from '../support/any-value.ts';
 import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
-import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
-
-useMoreIterations();
+import { scaleIterations } from '../support/iterations.ts';
 
 const OWN_HANDSHAKE = { protocolVersion: 5, id: 1, runId: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */

@@ -1,78 +1,36 @@
 /** Checks that automatic repair never sets aside data that is intact, or that no peer can restore. */
-import { LONG } from '../support/long.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { type MemberChange, hasOtherVoters } from '../../src/raft/membership.ts';
-import { CorruptionError } from '../../src/lib/errors.ts';
-import type { Fault } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import {
   createPutRequest,
   LSM_STORAGE,
-  flipBit,
   damageFiles,
   requestFromLeader,
   takeEventLog,
   expectRepaired,
-  readChecksums,
   expectNothingSetAside,
 } from './damaged-files.ts';
+import {
+  ADD_NODE_2,
+  REMOVE_NODE_1,
+  changeMembers,
+  expectStartToChangeNothing,
+  startOneVoter,
+  startTwoVoters,
+  writeAndCompact,
+} from './repair-fixture.ts';
 
 afterEach(() => void vi.restoreAllMocks());
-
-function writeAndCompact(network: NodeNetwork, count: number): void {
-  for (let i = 0; i < count; i++) expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
-  network.run(network.nowMs + 200);
-  for (const { id } of network.upHosts) expect(network.submitAndWait(id, { kind: 'compact' }).kind).toBe('ok');
-}
-
-function changeMembers(network: NodeNetwork, change: MemberChange): void {
-  network.submit(network.runUntilElected().id, { kind: 'changeMembers', changes: [change] });
-  network.run(network.nowMs + 1500);
-}
-
-/** Damages the oldest record of a stopped node's log, which hides all configurations in the log from its recovery. */
-function damageLog(network: NodeNetwork, id: number): void {
-  const { fs } = network.host(id);
-  flipBit(fs, `data/wal/${fs.list('data/wal')[0] ?? ''}`, 60);
-}
 
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', LSM_STORAGE],
 ] as const)('automatic repair with the %s engine', (_, storage) => {
-  const folders = ['wal', 'snapshots', 'lsm'];
   const [folder, suffix] = storage.kind === 'lsm' ? ['data/lsm', '.state'] : ['data/snapshots', '.jsonl'];
-  const ADD_NODE_2: MemberChange = { kind: 'add', node: 2, address: 'host-2:1' };
-  const REMOVE_NODE_1: MemberChange = { kind: 'remove', node: 1 };
-
-  /** Starts a cluster with the only voter n1, which has a snapshot, and an empty n2 that waits to be added. */
-  function startOneVoter(): NodeNetwork {
-    const network = new NodeNetwork({ nodes: 1, seed: 3, storage, segmentBytesMax: 1000 });
-    network.runUntilElected();
-    writeAndCompact(network, 3);
-    network.join();
-    return network;
-  }
-
-  function startTwoVoters(): NodeNetwork {
-    const network = startOneVoter();
-    changeMembers(network, ADD_NODE_2);
-    writeAndCompact(network, 3);
-    expect(network.host(2).runningNode.status().raft.config.voters).toEqual([1, 2]);
-    return network;
-  }
-
-  function expectStartToChangeNothing(network: NodeNetwork, id: number): void {
-    const { fs } = network.host(id);
-    const names = [...readChecksums(fs, folders).keys()];
-    expect(() => network.start(id)).toThrow(CorruptionError);
-    expect([...readChecksums(fs, folders).keys()]).toEqual(names);
-    expectNothingSetAside(fs);
-  }
 
   test('an outvoted node raises the alarm, keeps its files, and does not start again', () => {
-    const network = startOneVoter();
+    const network = startOneVoter(storage);
     changeMembers(network, ADD_NODE_2);
     changeMembers(network, { kind: 'add', node: network.join(), address: 'host-3:1' });
     network.stopChecking();
@@ -93,7 +51,7 @@ describe.each([
   });
 
   test('the only voter keeps its damaged snapshot although its log no longer tells that the founder has left', () => {
-    const network = startTwoVoters();
+    const network = startTwoVoters(storage);
     changeMembers(network, REMOVE_NODE_1);
     network.crash(1);
     network.runUntilElected();
@@ -105,37 +63,8 @@ describe.each([
     expectStartToChangeNothing(network, 2);
   });
 
-  test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
-    'a node that has committed alone keeps its damaged log, after %j at any call during the removal of its peer',
-    LONG,
-    (fault) => {
-      for (let callNumber = 1, hasFailed = true; hasFailed; callNumber++) {
-        const network = startTwoVoters();
-        const host = network.host(2);
-        const firstFailedCall = host.fs.callCount + callNumber;
-        // A full disk stays full for new files, while the log can still grow into space that it has allocated.
-        host.fs.intercept = ({ number, kind }) =>
-          (fault.kind === 'powerCut' ? number === firstFailedCall : number >= firstFailedCall && kind === 'create')
-            ? fault
-            : undefined;
-        changeMembers(network, REMOVE_NODE_1);
-        hasFailed = !host.isUp || host.runningNode.status().storage !== 'ok';
-        if (fault.kind === 'powerCut') host.fs.intercept = () => undefined;
-        if (!host.isUp) network.start(2);
-        network.run(network.nowMs + 3000);
-        const { config, commit, configIndex } = host.runningNode.status().raft;
-        const isAlone = !hasOtherVoters(config, 2) && commit >= configIndex;
-        expect(isAlone || hasFailed).toBe(true);
-        if (!isAlone) continue;
-        network.cutPower(2);
-        damageLog(network, 2);
-        expectStartToChangeNothing(network, 2);
-      }
-    },
-  );
-
   test('the only voter keeps its damaged snapshot until the addition of a second voter is committed', () => {
-    const network = startOneVoter();
+    const network = startOneVoter(storage);
     const { runningNode, fs } = network.host(1);
     network.submit(1, { kind: 'changeMembers', changes: [ADD_NODE_2] });
     expect(network.runUntil(() => runningNode.status().raft.config.voters.includes(2), 5000)).toBe(true);
@@ -146,7 +75,7 @@ describe.each([
   });
 
   test('a former only voter is repaired by the voter that was added', () => {
-    const network = startTwoVoters();
+    const network = startTwoVoters(storage);
     network.submitAndWait(1, { kind: 'transferLeader', to: 2 });
     network.run(network.nowMs + 200);
     network.stopChecking();

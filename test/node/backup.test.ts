@@ -16,7 +16,6 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { LONG } from '../support/long.ts';
 
 const TINY_LSM: StorageChoice = {
   kind: 'lsm',
@@ -84,18 +83,14 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
-test(
-  'a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running',
-  LONG,
-  () => {
-    const { network } = startWithHistory(TINY_LSM);
-    const { fs, runningNode } = network.host(1);
-    fs.capacityBytes = fs.usedBytes + 100;
-    expect(() => readBackup(runningNode.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
-    fs.capacityBytes = Infinity;
-    expect(readBackup(runningNode.openBackup()).hasBucket('key')).toBe(true);
-  },
-);
+test('a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running', () => {
+  const { network } = startWithHistory(TINY_LSM);
+  const { fs, runningNode } = network.host(1);
+  fs.capacityBytes = fs.usedBytes + 100;
+  expect(() => readBackup(runningNode.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
+  fs.capacityBytes = Infinity;
+  expect(readBackup(runningNode.openBackup()).hasBucket('key')).toBe(true);
+});
 
 describe.each(STORES)('a backup of the $kind engine', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {

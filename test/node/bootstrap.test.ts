@@ -3,7 +3,6 @@ import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { LONG } from '../support/long.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
   const network = new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true });
@@ -70,7 +69,7 @@ describe('the only initial member of a cluster that has since grown, after losin
     return network;
   }
 
-  test('does not lead a cluster of its own, in which writes would be lost', LONG, () => {
+  test('does not lead a cluster of its own, in which writes would be lost', () => {
     const network = createGrownCluster();
     network.runUntilElected();
     network.start(1);

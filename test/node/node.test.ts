@@ -1,5 +1,4 @@
 /** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
-import { LONG } from '../support/long.ts';
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -311,31 +310,6 @@ describe('Node and forwarded requests', () => {
 function createPutRequest(text: string): Request {
   return createWriteRequest(createPut('k', text));
 }
-
-describe('a cluster on slow links', () => {
-  test.each([1, 2, 3])(
-    'holds no election while clients write, with a latency of up to 40 ms each way: seed %i',
-    LONG,
-    (seed) => {
-      const network = new NodeNetwork({ nodes: 3, seed });
-      network.runUntilElected();
-      for (const from of [1, 2, 3])
-        for (const to of [1, 2, 3]) if (from !== to) network.link(from, to, { jitterMs: 40 });
-      const roleChanges: string[] = [];
-      network.run(network.nowMs + 1000);
-      network.afterTurn = (host) => {
-        const { id } = host;
-        for (const { kind, text } of host.takeEvents()) if (kind === 'role') roleChanges.push(`n${id}: ${text}`);
-      };
-      for (const host of network.hosts) host.takeEvents();
-      for (let i = 0; i < 500; i++) {
-        const request: Request = createWriteRequest(createPut('k', `${i}`));
-        expect(network.submitAndWait((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
-      }
-      expect(roleChanges).toEqual([]);
-    },
-  );
-});
 
 describe('a cluster whose leader has a disk failure', () => {
   test('continues without that node, informs its clients, and accepts it again after a restart', () => {

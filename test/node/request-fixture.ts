@@ -2,11 +2,13 @@
 import { Random } from '../../src/lib/random.ts';
 import { expect } from 'vitest';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import type { LeaderHint, LeaderRequest, Reply, Request } from '../../src/net/protocol.ts';
+import type { LeaderHint, LeaderRequest, Reply, Request, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
 import { RequestTracker } from '../../src/node/requests.ts';
 import type { Input, RequestOutcome, Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { createPut } from '../../src/kv/operation.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 /** The id of the first request. Later ids count up from it. */
 export const FIRST_ID = 1000;
@@ -149,3 +151,6 @@ export class RequestFixture {
     return this.replies[0] ?? [];
   }
 }
+
+export const PUT: WriteRequest = createWriteRequest(createPut('k', 'v'));
+export const SELF: LeaderHint = { id: 1, client: 'here' };

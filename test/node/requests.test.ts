@@ -24,16 +24,14 @@ import type { Rejection } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { LONG } from '../support/long.ts';
+import { PUT, SELF } from './request-fixture.ts';
 
-const PUT: WriteRequest = createWriteRequest(createPut('k', 'v'));
 const SESSION_PUT: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
 const GET: ReadRequest = createGetRequest('k');
 const PAGE: ReadRequest = {
   kind: 'query',
   query: { kind: 'page', range: { start: 'k', end: 'l' }, revision: 0, limit: 5 },
 };
-const SELF: LeaderHint = { id: 1, client: 'here' };
 const N2: LeaderHint = { id: 2, client: 'there' };
 const N3: LeaderHint = { id: 3, client: 'elsewhere' };
 const EMPTY_DISPATCH = { proposals: [], leaseReads: [], quorumReads: [], adminInputs: [], forwards: [] };
@@ -70,17 +68,6 @@ describe('RequestTracker on a leader', () => {
     fixture.tracker.expire(10_000);
     expect(fixture.soleReplies).toHaveLength(1);
     expect(fixture.tracker.deadlineMs).toBe(Infinity);
-  });
-
-  test('handles more than PENDING_MAX committed but unapplied proposals, as during a long replay', LONG, () => {
-    const fixture = new RequestFixture();
-    for (const nowMs of [0, 1000]) {
-      const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
-      fixture.dispatch(nowMs, SELF, true);
-      for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
-      fixture.tracker.expire(nowMs + 1000);
-    }
-    expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
   });
 
   test('serves a read from the current state once the read index is applied', () => {

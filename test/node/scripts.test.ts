@@ -3,15 +3,10 @@ import { describe } from 'vitest';
 import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
-import { markMatchingTestsAsLong } from '../support/long.ts';
 
 describe('node scripts', () => {
-  testScripts(
-    new URL('scripts', import.meta.url),
-    (source) => {
-      const script = createNodeScript();
-      return runScript(source, (command) => script.run(command));
-    },
-    markMatchingTestsAsLong(/disk-faults-snapshots|chunks-arrive|log-is-retained|does-not-delay/),
-  );
+  testScripts(new URL('scripts', import.meta.url), (source) => {
+    const script = createNodeScript();
+    return runScript(source, (command) => script.run(command));
+  });
 });

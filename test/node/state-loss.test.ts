@@ -2,28 +2,22 @@
  * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot has repaired
  * it.
  */
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { StateMachine } from '../../src/kv/state-machine.ts';
 import { crc32 } from '../../src/storage/checksum.ts';
 import { encodeSnapshot } from '../../src/storage/snapshot-file.ts';
 import { bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
-import { Random } from '../../src/lib/random.ts';
 import type { Request } from '../../src/net/protocol.ts';
-import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../src/storage/lsm/file-names.ts';
 import { readManifest } from '../../src/storage/lsm/manifest.ts';
-import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { SoloNode, createDisk, createPutEntries, createSnapshotPart } from './solo.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { SoloNode, createPutEntries, createSnapshotPart } from './solo.ts';
 import {
   createPutRequest,
   LSM_STORAGE,
-  flipBit,
   damageFiles,
   findDataDirectory,
   requestFromLeader,
@@ -32,23 +26,9 @@ import {
   readChecksums,
   expectNothingSetAside,
 } from './damaged-files.ts';
+import { breakCheckpoints, createDamagedDisk, startClusterWithData } from './damaged-files.ts';
 
 const createReadRequest = (key: string): Request => createGetRequest(key);
-/** Starts three nodes with 100 keys, whose logs begin after a snapshot. */
-function startClusterWithData(storage: StorageChoice): NodeNetwork {
-  const network = new NodeNetwork({
-    nodes: 3,
-    seed: 5,
-    storage,
-    snapshotEntries: 30,
-    trailingEntries: 5,
-    segmentBytesMax: 2000,
-  });
-  network.runUntilElected();
-  for (let i = 0; i < 100; i++) expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
-  network.run(network.nowMs + 500);
-  return network;
-}
 
 /** Reads every key through a node, and returns whether any read failed. */
 function hasFailedRead(network: NodeNetwork, id: number): boolean {
@@ -91,7 +71,7 @@ describe.each([
     expect(requestFromLeader(network, createReadRequest('k7')).kind).toBe('read');
   });
 
-  test('on the leader causes a leader change, and no acknowledged write is lost', LONG, () => {
+  test('on the leader causes a leader change, and no acknowledged write is lost', () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
@@ -135,70 +115,39 @@ describe.each([
   });
 });
 
-/** Simulates a bug that makes all nodes write checkpoints that have valid checksums but cannot be restored. */
-function breakCheckpoints(): void {
-  vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
-}
-
 afterEach(() => void vi.restoreAllMocks());
 
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', LSM_STORAGE],
-] as const)(
-  'inconsistent data with valid checksums, with the %s engine',
-  markMatchingTestsAsLong(/lsm/),
-  (_, storage) => {
-    const folders = ['wal', 'snapshots', 'lsm'];
+] as const)('inconsistent data with valid checksums, with the %s engine', (_, storage) => {
+  const folders = ['wal', 'snapshots', 'lsm'];
 
-    test('a checkpoint that cannot be restored makes every start fail, and no file is changed', () => {
-      breakCheckpoints();
-      const network = startClusterWithData(storage);
-      for (const id of [1, 2, 3]) {
-        network.crash(id);
-        const { fs } = network.host(id);
-        const before = readChecksums(fs, folders);
-        for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
-        expect(readChecksums(fs, folders)).toEqual(before);
-        expectNothingSetAside(fs);
-      }
-    });
-
-    test('a missing file stops the node', () => {
-      const network = startClusterWithData(storage);
-      network.crash(1);
-      const { fs } = network.host(1);
-      for (const path of readChecksums(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+  test('a checkpoint that cannot be restored makes every start fail, and no file is changed', () => {
+    breakCheckpoints();
+    const network = startClusterWithData(storage);
+    for (const id of [1, 2, 3]) {
+      network.crash(id);
+      const { fs } = network.host(id);
       const before = readChecksums(fs, folders);
-      expect(() => network.start(1)).toThrow(CorruptionError);
-      // Opening the log truncates the zeros at its end, so only the names are compared.
-      expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
+      for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
+      expect(readChecksums(fs, folders)).toEqual(before);
       expectNothingSetAside(fs);
-    });
+    }
+  });
 
-    test(
-      'a snapshot from the leader that cannot be restored stops the follower, which keeps its own checkpoint',
-      LONG,
-      () => {
-        const network = startClusterWithData(storage);
-        const laggingNode = network.leader?.id === 1 ? 2 : 1;
-        network.crash(laggingNode);
-        breakCheckpoints();
-        for (let i = 0; i < 300; i++)
-          expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
-        network.run(network.nowMs + 500);
-        vi.restoreAllMocks();
-        network.start(laggingNode);
-        network.run(network.nowMs + 3000);
-        expect(takeEventLog(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
-        expectNothingSetAside(network.host(laggingNode).fs);
-        network.crash(laggingNode);
-        expect(network.start(laggingNode)).toBe(true);
-        expect(network.host(laggingNode).runningNode.status().keys).toBeGreaterThan(50);
-      },
-    );
-  },
-);
+  test('a missing file stops the node', () => {
+    const network = startClusterWithData(storage);
+    network.crash(1);
+    const { fs } = network.host(1);
+    for (const path of readChecksums(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+    const before = readChecksums(fs, folders);
+    expect(() => network.start(1)).toThrow(CorruptionError);
+    // Opening the log truncates the zeros at its end, so only the names are compared.
+    expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
+    expectNothingSetAside(fs);
+  });
+});
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
   const appendHeader = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
@@ -278,49 +227,6 @@ describe('a manifest that is truncated at a record boundary', () => {
   });
 });
 
-describe('a manifest whose last records fail their checksums, like a torn write', () => {
-  const compactingStorage = { ...LSM_STORAGE, options: { ...LSM_STORAGE.options, level0CompactionTrigger: 2 } };
-
-  test.each([
-    ['its intact records refer to an old checkpoint, or to none', LSM_STORAGE],
-    ['its intact records refer to tables that were since merged', compactingStorage],
-  ])('is repaired by peers if %s', markMatchingTestsAsLong(/merged/), (_, storage) => {
-    for (const zeroedFraction of [0.3, 0.999]) {
-      const network = startClusterWithData(storage);
-      const damagedNode = network.leader?.id === 1 ? 2 : 1;
-      network.crash(damagedNode);
-      const { fs } = network.host(damagedNode);
-      const directory = `${findDataDirectory(fs)}/lsm`;
-      const { number, firstRecordBytes, endOffset } = readManifest({ fs, directory }) ?? expect.fail('no manifest');
-      const path = `${directory}/${formatManifestName(number)}`;
-      const start = firstRecordBytes + Math.floor((endOffset - firstRecordBytes) * (1 - zeroedFraction));
-      fs.overwriteFile(path, fs.peekFile(path).slice().fill(0, start));
-      expect(network.start(damagedNode)).toBe(true);
-      network.run(network.nowMs + 3000);
-      expectRepaired(network, damagedNode);
-    }
-  });
-});
-
-/** Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. The snapshot is then damaged. */
-function createDamagedDisk(): CrashFileSystem {
-  const fs = createDisk();
-  fs.syncDirectory('.');
-  fs.syncDirectory('data');
-  const solo = new SoloNode({ fs }).completeHandshakes();
-  const appendHeader = { kind: 'append', term: 3, round: 1, commit: 0 } as const;
-  solo.deliver(2, createSnapshotPart(3, { index: 3, term: 2 }));
-  solo.runTurns();
-  solo.deliverRaft(2, { ...appendHeader, prev: { index: 3, term: 2 }, entries: createPutEntries(3, 4, 5) });
-  solo.runTurns();
-  solo.deliverRaft(3, { kind: 'vote', term: 4, isPreVote: false, last: { index: 9, term: 3 } });
-  solo.runTurns(60_000);
-  expect(solo.node.status().raft).toMatchObject({ term: 4, last: { index: 5, term: 3 } });
-  solo.node.stop();
-  flipBit(fs, `data/snapshots/${fs.list('data/snapshots').at(-1) ?? ''}`, 20);
-  return fs;
-}
-
 describe('a node that sets its damaged data aside', () => {
   test('keeps its term, its vote, and the last index of its log', () => {
     const fs = createDamagedDisk();
@@ -371,32 +277,4 @@ describe('a node that sets its damaged data aside', () => {
     }
     solo.node.stop();
   });
-
-  test(
-    'keeps its term and vote, and still abstains from elections, after a power cut at any file system call',
-    LONG,
-    () => {
-      for (let callNumber = 1; ; callNumber++) {
-        const fs = createDamagedDisk();
-        const log = fs.peekFile('data/wal/000001.wal').slice();
-        fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
-        try {
-          new SoloNode({ fs }).node.stop();
-          expect(callNumber).toBeGreaterThan(25);
-          break;
-        } catch (error) {
-          expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
-        }
-        const crashedFs = fs.crash(new Random(callNumber));
-        const solo = new SoloNode({ fs: crashedFs });
-        const { raft, isAbstaining } = solo.node.getInvariantState();
-        expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
-        solo.node.stop();
-        expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);
-        expect(crashedFs.list('data/damaged-data').length, `call ${callNumber}`).toBeGreaterThan(0);
-        // An operator can still find the original log.
-        expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${callNumber}`).toEqual(log);
-      }
-    },
-  );
 });

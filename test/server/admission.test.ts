@@ -1,109 +1,23 @@
 /** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
 import { expect, onTestFinished, test } from 'vitest';
-import { createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
+import { createPut } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
-import type { Reply, Watch } from '../../src/net/protocol.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import type { Watch } from '../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { ConnectionAdmission, Permit } from '../../src/server/admission.ts';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { WatchCursor } from '../../src/server/watch-cursor.ts';
 import { StoreService } from './etcd/store-service.ts';
-import { markMatchingTestsAsLong } from '../support/long.ts';
-
-const VALUE_BYTES = 1_000_000;
-
-/** A fake connection. The test decides when its replies are delivered, and when the client reads them. */
-class Client {
-  readonly service = new StoreService();
-  readonly pendingReplies: (() => void)[] = [];
-  readonly replies: Reply[] = [];
-  readonly admission: ConnectionAdmission;
-  unreadBytes = 0;
-
-  // `encodedBytesPerByte` is the factor by which a value can grow when it is encoded: 1 for a binary encoding, and 6 for JSON,
-  // which may write one byte as a six-character escape.
-  constructor(encodingExpansionFactor: number) {
-    this.admission = new ConnectionAdmission(SERVER_LIMITS, {
-      unsentBytes: () => this.unreadBytes,
-      destroy: () => expect.fail(),
-      encodingExpansionFactor,
-    });
-    this.service.apply(createPut('large', 'v'.repeat(VALUE_BYTES)));
-    this.service.apply(createPut('small', 'v'));
-    this.service.deliver = (send) => void this.pendingReplies.push(send);
-  }
-
-  /** Submits `count` transactions that each write a key and read `key`, so that their results are large or small. */
-  submitTxns(key: 'large' | 'small', count: number): void {
-    const request = createWriteRequest(
-      createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
-    );
-    for (let i = 0; i < count; i++)
-      this.admission.requests.submit(this.service, request, { forward: true }, (reply) => {
-        this.replies.push(reply);
-        if (key === 'large' && reply.kind === 'done') this.unreadBytes += VALUE_BYTES;
-      });
-  }
-
-  deliverReplies(): void {
-    while (this.pendingReplies.length > 0) this.pendingReplies.shift()?.();
-  }
-
-  readAll(): void {
-    do {
-      this.deliverReplies();
-      this.unreadBytes = 0;
-      this.admission.budget.check(0);
-    } while (this.pendingReplies.length > 0 || this.unreadBytes > 0);
-  }
-}
+import { Client, VALUE_BYTES } from './admission-client.ts';
 
 test.each([1, 6])(
   '256 small transactions are in flight at once if encoding grows values by a factor of %i',
-  markMatchingTestsAsLong(/factor of 1$/),
   (encodedBytesPerByte) => {
     const client = new Client(encodedBytesPerByte);
     client.submitTxns('small', 64);
     client.readAll();
     client.submitTxns('small', 256);
     expect(client.pendingReplies).toHaveLength(256);
-  },
-);
-
-test.each([
-  [0, 256],
-  [64, 60],
-])(
-  'after %i small results, a client that keeps reading gets all %i large results',
-  markMatchingTestsAsLong(/256 large/),
-  (smallCount, largeCount) => {
-    const client = new Client(1);
-    client.submitTxns('small', smallCount);
-    client.readAll();
-    client.submitTxns('large', largeCount);
-    client.readAll();
-    expect(client.replies.filter(({ kind }) => kind === 'done')).toHaveLength(smallCount + largeCount);
-    expect(client.admission.budget.usedBytes).toBe(0);
-  },
-);
-
-test.each([1, 6])(
-  'large results that follow small results stay within the memory budget if encoding grows values by a factor of %i',
-  markMatchingTestsAsLong(/factor of 1$/),
-  (encodedBytesPerByte) => {
-    const client = new Client(encodedBytesPerByte);
-    client.submitTxns('small', 64);
-    client.readAll();
-    client.submitTxns('large', 256);
-    client.deliverReplies();
-    expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
-    const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
-    expect(retainedBytes).toBeGreaterThan(0);
-    expect(retainedBytes).toBeLessThan(SERVER_LIMITS.memoryBudgetBytes / 4);
-    expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
-    client.admission.close();
-    expect(client.admission.budget.usedBytes).toBe(0);
   },
 );
 

@@ -8,7 +8,6 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
-import { LONG } from '../support/long.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -202,7 +201,7 @@ describe('timeouts', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('a body may take longer than partialRequestMs as long as it keeps arriving', LONG, async () => {
+  test('a body may take longer than partialRequestMs as long as it keeps arriving', async () => {
     const connection = await openRawConnection(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     connection.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);

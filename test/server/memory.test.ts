@@ -10,7 +10,6 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { LARGE_KEY_VALUES } from './greedy-clients.ts';
 import { openRawConnection } from './raw-connection.ts';
-import { LONG } from '../support/long.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -39,7 +38,7 @@ async function fetchReadiness(): Promise<string> {
   return (await fetch(`http://127.0.0.1:${server.probePort}/readyz`)).text();
 }
 
-test('JSON watches that waited for memory get each change once', LONG, async () => {
+test('JSON watches that waited for memory get each change once', async () => {
   await openServer({ evictionMs: Infinity });
   const connections = await Promise.all(Array.from({ length: 8 }, () => openRawConnection(server.port)));
   sockets.push(...connections.map(({ socket }) => socket));

@@ -1,13 +1,8 @@
 /** Tests TLS at the server, together with its clients. */
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { get } from 'node:https';
 import { connect as connectHttp2 } from 'node:http2';
-import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
-import { type ConnectOptions, connect } from '../../src/client/connect.ts';
-import { Random } from '../../src/lib/random.ts';
-import type { Certificates } from '../../src/net/tls.ts';
+import { connect } from '../../src/client/connect.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Context } from '../../src/server/etcd/context.ts';
 import {
@@ -18,43 +13,12 @@ import {
   NODE_CERT,
   UNTRUSTED_CERT,
 } from '../support/certificates.ts';
-import { LONG } from '../support/long.ts';
-import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
+import { closeServers, servers, setAndGet, startServer } from './tls-fixture.ts';
 
-const servers: NodeServer[] = [];
-
-afterEach(async () => {
-  await Promise.all(servers.splice(0).map((server) => server.close()));
-});
-
-/** Starts a server, and returns its port. */
-async function startServer(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
-  const limits = { idleMs: 2000, partialRequestMs: 300, lingerMs: 100, writeStallMs: 500 };
-  const server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits,
-    ...(tls && { tls }),
-  });
-  servers.push(server);
-  return server.port;
-}
-
-/** Sets a key and gets it. */
-async function setAndGet(port: number, options: ConnectOptions): Promise<string | undefined> {
-  const client = await connect(`127.0.0.1:${port}`, { timeoutMs: 5000, ...options });
-  try {
-    await client.set('a', '1');
-    return await client.getText('a');
-  } finally {
-    await client.close();
-  }
-}
+afterEach(closeServers);
 
 function fetchText(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
@@ -215,36 +179,6 @@ test('a handshake that does not finish times out after partialRequestMs', async 
   }
 });
 
-/** Sends `text` and reads no response. Returns the milliseconds until the server closes the connection. */
-async function measureTimeUntilClose(port: number, text: string): Promise<number> {
-  const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
-  socket.on('error', () => undefined);
-  await once(socket, 'secureConnect');
-  const startMs = performance.now();
-  socket.write(text);
-  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
-  socket.destroy();
-  return performance.now() - startMs;
-}
-
-describe('the limits of the server apply over TLS', () => {
-  test('the connection of a client that sends nothing is closed after idleMs', async () => {
-    expect(await measureTimeUntilClose(await startServer(NODE_CERT), '')).toBeGreaterThan(1900);
-  });
-
-  test('the connection of a client that reads nothing is closed after writeStallMs, for JSON lines and HTTP/1.1', async () => {
-    const service = new FakeService();
-    service.data.set('k', new Uint8Array(1_500_000));
-    const port = await startServer(NODE_CERT, service);
-    const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
-    expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
-    const body = '{"key":"aw=="}';
-    const head = `POST /v3/kv/range HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`;
-    service.intercept = () => createGetReply(new Uint8Array(1_500_000), 1);
-    expect(await measureTimeUntilClose(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
-  });
-});
-
 test('a server can close during handshakes and with established TLS connections', async () => {
   const port = await startServer(NODE_CERT);
   const handshakingClient = await openRawConnection(port);
@@ -286,49 +220,4 @@ test.each([
 ])('%s is rejected before any client connects', async (_, tls, message) => {
   await expect(startServer(tls)).rejects.toThrow(message);
   await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(message);
-});
-
-/** Returns the bytes of a TLS ClientHello. */
-async function captureClientHello(): Promise<Buffer> {
-  const server = createServer((socket) => socket.on('error', () => undefined)).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const address = server.address();
-  const port = typeof address === 'object' && address !== null ? address.port : 0;
-  const client = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
-  client.on('error', () => undefined);
-  const [socket] = await once(server, 'connection');
-  const [hello] = await once(socket, 'data');
-  client.destroy();
-  server.close();
-  return hello;
-}
-
-test('corrupted and abandoned handshakes do not affect other clients', LONG, async () => {
-  const random = new Random('handshakes');
-  const hello = await captureClientHello();
-  const port = await startServer({ ...NODE_CERT, ca: CA_CERT });
-  for (let i = 0; i < 400; i++) {
-    const bytes = Buffer.from(
-      hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
-    );
-    // Corrupt up to three bytes. The first two stay intact, because the server detects TLS by them.
-    for (let n = random.int(0, 3); n > 0; n--) bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
-    const connection = await openRawConnection(port);
-    connection.socket.write(bytes);
-    // The client resets the connection at once (0) or when the server responds (1), half-closes it (2), or waits to be
-    // disconnected (3).
-    const disconnectMode = random.int(0, 3);
-    if (disconnectMode === 0) connection.socket.resetAndDestroy();
-    else if (disconnectMode === 1) connection.socket.once('data', () => connection.socket.resetAndDestroy());
-    else if (disconnectMode === 2) connection.socket.end();
-  }
-  for (let i = 0; i < 50; i++) {
-    const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT, ...NODE_CERT });
-    socket.on('error', () => undefined);
-    await once(socket, 'secureConnect');
-    socket.write('{"Get"');
-    socket.destroy();
-  }
-  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
-  expect(await setAndGet(port, { ca: CA_CERT, ...NODE_CERT })).toBe('1');
 });

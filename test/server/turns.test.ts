@@ -1,146 +1,28 @@
 /** No client can monopolize the thread of a node, whatever its protocol and port. */
 import { once } from 'node:events';
-import { type Socket, connect } from 'node:net';
-import { connect as connectSecurely } from 'node:tls';
+import { connect } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Flag, FrameType } from '../../src/net/http2/frames.ts';
 import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-stream.ts';
 import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
-import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
 import { TurnScheduler } from '../../src/server/turns.ts';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
-import {
-  PREFACE,
-  decodeHeaderFields,
-  buildFrame,
-  parseFrames,
-  buildHeaders,
-  buildSettings,
-} from '../support/http2-frames.ts';
-import { markMatchingTestsAsLong } from '../support/long.ts';
+import { PREFACE, decodeHeaderFields, buildFrame, parseFrames, buildSettings } from '../support/http2-frames.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from './raw-connection.ts';
-
-const HOST = '127.0.0.1';
-const REQUEST_COUNT = 1500;
-
-async function startServer(overrides: Partial<ServerSettings>): Promise<NodeServer> {
-  const probes = { host: HOST, port: 0 };
-  const service = new FakeService();
-  const server = await NodeServer.listen({
-    host: HOST,
-    port: 0,
-    service,
-    forward: true,
-    probes,
-    ...overrides,
-  });
-  onTestFinished(() => server.close());
-  return server;
-}
-
-/** Sends `input`, and returns a function that returns everything received so far. */
-function send(socket: Socket, input: string | Buffer): () => Buffer {
-  const chunks: Buffer[] = [];
-  onTestFinished(() => void socket.destroy());
-  socket.on('error', () => undefined).on('data', (chunk: Buffer) => chunks.push(chunk));
-  socket.write(input);
-  return () => Buffer.concat(chunks);
-}
-
-function buildHttp2(frames: readonly Buffer[], windowBytes = 65_535): Buffer {
-  // Setting 4 is SETTINGS_INITIAL_WINDOW_SIZE.
-  return Buffer.concat([PREFACE, buildSettings([4, windowBytes]), ...frames]);
-}
-
-function buildHttp2GetRequests(path: string, count: number): Buffer[] {
-  const fields = [
-    { name: ':method', value: 'GET' },
-    { name: ':scheme', value: 'http' },
-    { name: ':path', value: path },
-  ];
-  return Array.from({ length: count }, (_, i) => buildHeaders(2 * i + 1, Flag.endStream, fields));
-}
-
-function buildGrpcCall(fields: Uint8Array, body: Buffer): Buffer {
-  const frames = [buildFrame(FrameType.headers, Flag.endHeaders, 1, fields)];
-  for (let start = 0; start < body.length; start += 4096)
-    frames.push(buildFrame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
-  return buildHttp2(frames, 2 ** 30);
-}
-
-/**
- * Makes every request take one millisecond on a fake clock. Returns an array that, as requests arrive, records how many were
- * handled in each turn of the event loop.
- */
-function countRequestsPerTurn(service: FakeService): readonly number[] {
-  const counts: number[] = [];
-  let nowMs = 0;
-  let isNewTurn = true;
-  const submit = service.submit.bind(service);
-  const watch = service.watch.bind(service);
-  vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
-  onTestFinished(() => void vi.restoreAllMocks());
-  const recordRequest = (): void => {
-    nowMs += 1;
-    if (isNewTurn) setImmediate(() => (isNewTurn = true));
-    counts.push(isNewTurn ? 1 : (counts.pop() ?? 0) + 1);
-    isNewTurn = false;
-  };
-  vi.spyOn(service, 'submit').mockImplementation((...request) => {
-    recordRequest();
-    submit(...request);
-  });
-  vi.spyOn(service, 'watch').mockImplementation((...request) => {
-    recordRequest();
-    return watch(...request);
-  });
-  return counts;
-}
-
-const LIVEZ_REQUESTS = 'GET /livez HTTP/1.1\r\n\r\n'.repeat(REQUEST_COUNT);
-const READINESS_REQUESTS = Array.from(
-  { length: REQUEST_COUNT },
-  (_, id) => ({ kind: 'request', id, request: { kind: 'ready' }, timeoutMs: 1000 }) as const,
-);
-const WATCH_MESSAGES = '{"create_request":{"key":"YQ=="}}\n'.repeat(REQUEST_COUNT);
-const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGES.length}\r\n\r\n${WATCH_MESSAGES}`;
-
-describe.each(['plain text', 'TLS'])(
-  'a burst of requests in %s is spread over many turns of the event loop',
-  markMatchingTestsAsLong(/TLS/),
-  (transport) => {
-    test.each([
-      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
-      ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
-      ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
-      ['HTTP/2 streams', buildHttp2(buildHttp2GetRequests('/livez', REQUEST_COUNT)), 'clients'],
-      [
-        'requests batched into one message of the native client protocol',
-        buildGrpcCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
-        'clients',
-      ],
-      ['messages of one streaming call to the JSON gateway', WATCH_STREAM, 'clients'],
-      [
-        'a streaming call to the JSON gateway that is pipelined behind other requests',
-        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
-        'clients',
-      ],
-    ])('%s', async (_, input, target) => {
-      const service = new FakeService();
-      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
-      const counts = countRequestsPerTurn(service);
-      const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
-      const isSecure = transport === 'TLS' && target === 'clients';
-      send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
-      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
-      expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
-    });
-  },
-);
+import {
+  HOST,
+  LIVEZ_REQUESTS,
+  REQUEST_COUNT,
+  buildGrpcCall,
+  buildHttp2,
+  buildHttp2GetRequests,
+  send,
+  startServer,
+} from './turns-fixture.ts';
 
 test('all connections share one time limit per event loop turn, which includes the microtasks that their tasks queue', async () => {
   let nowMs = 0;

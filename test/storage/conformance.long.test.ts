@@ -6,14 +6,12 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
-import { useMoreIterations } from '../support/iterations.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { createEngineUnderTest } from './lsm/lsm-engine-under-test.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 
-useMoreIterations();
-
 describeVersionEngine('LsmEngine with a background compactor', (random) => createEngineUnderTest(random, true), {
-  sequences: 60,
+  sequences: scaleIterations(60),
   steps: 300,
 });
 describeCheckpointStore('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));

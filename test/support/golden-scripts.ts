@@ -5,17 +5,13 @@
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type TestOptions, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 
 /** `run` returns the script together with its actual output. */
-export function testScripts(
-  folder: URL,
-  run: (script: string) => string | Promise<string>,
-  options: TestOptions = {},
-): void {
+export function testScripts(folder: URL, run: (script: string) => string | Promise<string>): void {
   const root = fileURLToPath(folder);
   const names = readdirSync(root, { recursive: true, encoding: 'utf8' });
-  it.each(names.filter((name) => statSync(join(root, name)).isFile()).toSorted())('%s', options, async (name) => {
+  it.each(names.filter((name) => statSync(join(root, name)).isFile()).toSorted())('%s', async (name) => {
     const path = join(root, name);
     const source = readFileSync(path, 'utf8');
     expect(source.startsWith('# '), 'a script starts with a comment that describes it').toBe(true);

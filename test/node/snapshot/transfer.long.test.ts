@@ -14,10 +14,8 @@ import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
-import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { type Delivery, ON_TIME, POSITION, type Part, TransferFixture } from './transfer-fixture.ts';
-
-useMoreIterations();
 
 const PART_BYTES = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;

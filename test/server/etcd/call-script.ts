@@ -15,9 +15,11 @@
  * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's revision first.
  * `"x*1000"` stands for a thousand x's.
  */
-import { assert, defined } from '../../../src/lib/assert.ts';
+import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { STATUS_CODES } from '../../../src/net/etcd-errors.ts';
-import type { Call, GrpcClient, Outcome } from './grpc-client.ts';
+import { testScripts } from '../../support/golden-scripts.ts';
+import { runScriptAsync } from '../../support/script-parsing.ts';
+import { type Call, GrpcClient, type Outcome } from './grpc-client.ts';
 import { BYTES_FIELDS, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
 
 const STREAMING_METHODS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
@@ -169,4 +171,17 @@ export class CallScript {
 function formatError(code: number, message: string): string {
   const [name = String(code)] = Object.entries(STATUS_CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;
+}
+
+/** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the node to call. */
+export function testCalls(folder: URL, getPorts: () => Promise<readonly number[]>): void {
+  testScripts(folder, async (source) => {
+    const client = new GrpcClient(at(await getPorts(), 0));
+    const script = new CallScript(client);
+    await script.reset();
+    const output = await runScriptAsync(source, (command) => script.run(command));
+    script.assertAllConsumed();
+    client.close();
+    return output;
+  });
 }

@@ -1,4 +1,4 @@
-/** Runs basic `etcdctl` commands at a leader and at a follower. etcdctl.long.test.ts covers the other commands. */
+/** Runs basic `etcdctl` commands at a follower. etcdctl.long.test.ts covers the other commands, and repeats these at a leader. */
 import { writeFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,12 +10,12 @@ import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const getPorts = useCluster();
 
 describe('etcdctl', skipBecause(ETCDCTL_SKIP_REASON), () => {
-  describe.each(ROLES)('at a %s', markMatchingTestsAsLong(/leader/), (role) => {
+  // The last role is the follower, except when the scripts are recorded from a real etcd.
+  describe.each(ROLES.slice(-1))('at a %s', (role) => {
     testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
   });
 });

@@ -1,10 +1,12 @@
-/** Tests etcd's API with very large responses and after the loss of the leader. */
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+/** Tests etcd's API with very large responses, slow clients, bursts of requests, and after the loss of the leader. */
+import { afterEach, beforeEach, describe, expect, test, onTestFinished, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { GrpcClient } from './grpc-client.ts';
+import { GrpcClient, type Call } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
+import { FairSocket } from '../../../src/server/turns.ts';
+import { waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
@@ -94,6 +96,36 @@ describe('responses', () => {
     reader.close();
     await serverWithDefaultLimits.close();
   });
+
+  test('a client that reads nothing is sent only a few responses, and then its connection is reset', async () => {
+    service.apply(createPut('k', 'v'.repeat(MIB)));
+    // The client's flow-control windows are wide open, so the socket fills up first.
+    const get = { key: b64('k') };
+    for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
+    while (service.requests.length === 0) await nextEventLoopTurn();
+    client.socket.pause();
+    while (server.connectionCount > 0) await nextEventLoopTurn();
+    expect(service.requests.length).toBeLessThan(40);
+  });
+
+  test('watches that are read slowly delay no other call on their connection', async () => {
+    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const reader = new GrpcClient(serverWithDefaultLimits.port);
+    const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
+    for (const call of calls) call.send({ create_request: { key: b64('k') } });
+    while (calls.some(({ responses }) => responses.length === 0)) await nextEventLoopTurn();
+    for (const { stream } of calls) stream.pause();
+    for (let i = 0; i < 3; i++) {
+      service.apply(createPut('k', 'v'.repeat(MIB)));
+      await nextEventLoopTurn();
+    }
+    expect(await reader.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code: 0 });
+    expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('k') })).toMatchObject({ code: 0 });
+    for (const { stream } of calls) stream.resume();
+    while (calls.some(isBehind)) await nextEventLoopTurn();
+    reader.close();
+    await serverWithDefaultLimits.close();
+  });
 });
 
 describe('timeouts', () => {
@@ -104,5 +136,63 @@ describe('timeouts', () => {
     service.leader = 0;
     // The gRPC status code 14 is UNAVAILABLE.
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
+  });
+});
+
+/** Whether the last response of a watch is from before revision 3. */
+function isBehind({ responses }: Call): boolean {
+  return Number(getValueAtPath(getValueAtPath(responses.at(-1), 'header'), 'revision')) < 3;
+}
+
+describe('requests', () => {
+  test('partial requests are buffered up to a limit, and rejected beyond it', async () => {
+    const partialMessage = Buffer.alloc(MIB);
+    // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
+    partialMessage.writeUInt32BE(2 * MIB - 8, 1);
+    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const greedyClient = new GrpcClient(serverWithDefaultLimits.port);
+    const calls = Array.from({ length: 80 }, () => greedyClient.open('/etcdserverpb.KV/Put'));
+    for (const { stream } of calls) stream.write(partialMessage);
+    const rejection = await Promise.race(calls.map(({ outcome }) => outcome));
+    expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
+    greedyClient.close();
+    await serverWithDefaultLimits.close();
+  });
+});
+
+/** Withholds the node's replies until the server has stopped submitting renewals, and then lets all replies pass. */
+async function answerLate(): Promise<void> {
+  const replies: (() => void)[] = [];
+  service.deliver = (send) => void replies.push(send);
+  const holdSpy = vi.spyOn(FairSocket.prototype, 'setInputHeld');
+  onTestFinished(() => holdSpy.mockRestore());
+  await expect.poll(() => replies.length).toBe(1024);
+  await waitForServerClock(100);
+  expect(replies).toHaveLength(1024);
+  // The other renewals wait in the network, and not in the server's memory.
+  expect(holdSpy.mock.contexts.at(-1)).toMatchObject({
+    isBlocked: true,
+    bytesRead: expect.toSatisfy((bytes: number) => bytes < 40_000),
+  });
+  service.deliver = (send) => void setImmediate(send);
+  for (const send of replies) send();
+}
+
+describe('a burst of renewals', () => {
+  const COUNT = 8000;
+
+  test('is answered in full over gRPC', async () => {
+    const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
+    for (let ID = 1; ID <= COUNT; ID++) call.send({ ID });
+    call.stream.end();
+    await answerLate();
+    expect([(await call.outcome).code, call.responses.length]).toEqual([0, COUNT]);
+  });
+
+  test('is answered in full through the gateway', async () => {
+    const init = { method: 'POST', body: '{"ID":1}'.repeat(COUNT) };
+    const response = fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, init);
+    await answerLate();
+    expect((await (await response).text()).match(/"result"/g)).toHaveLength(COUNT);
   });
 });

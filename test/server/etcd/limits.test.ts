@@ -6,18 +6,14 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
-import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
-import { LONG } from '../../support/long.ts';
-import { type Call, GrpcClient } from './grpc-client.ts';
-import { FairSocket } from '../../../src/server/turns.ts';
-import { waitForServerClock } from '../server-clock.ts';
+import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
@@ -73,7 +69,7 @@ describe('admission control', () => {
     expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
-  test('does not grow the stack for a long queue of requests that complete at once', LONG, () => {
+  test('does not grow the stack for a long queue of requests that complete at once', () => {
     unsentBytes = 3 * MIB;
     const { requests: controller, budget } = createAdmission();
     budget.check(0);
@@ -117,42 +113,7 @@ describe('admission control', () => {
   });
 });
 
-/** Whether the last response of a watch is from before revision 3. */
-function isBehind({ responses }: Call): boolean {
-  return Number(getValueAtPath(getValueAtPath(responses.at(-1), 'header'), 'revision')) < 3;
-}
-
 describe('responses', () => {
-  test('a client that reads nothing is sent only a few responses, and then its connection is reset', LONG, async () => {
-    service.apply(createPut('k', 'v'.repeat(MIB)));
-    // The client's flow-control windows are wide open, so the socket fills up first.
-    const get = { key: b64('k') };
-    for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
-    while (service.requests.length === 0) await nextEventLoopTurn();
-    client.socket.pause();
-    while (server.connectionCount > 0) await nextEventLoopTurn();
-    expect(service.requests.length).toBeLessThan(40);
-  });
-
-  test('watches that are read slowly delay no other call on their connection', LONG, async () => {
-    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const reader = new GrpcClient(serverWithDefaultLimits.port);
-    const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
-    for (const call of calls) call.send({ create_request: { key: b64('k') } });
-    while (calls.some(({ responses }) => responses.length === 0)) await nextEventLoopTurn();
-    for (const { stream } of calls) stream.pause();
-    for (let i = 0; i < 3; i++) {
-      service.apply(createPut('k', 'v'.repeat(MIB)));
-      await nextEventLoopTurn();
-    }
-    expect(await reader.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code: 0 });
-    expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('k') })).toMatchObject({ code: 0 });
-    for (const { stream } of calls) stream.resume();
-    while (calls.some(isBehind)) await nextEventLoopTurn();
-    reader.close();
-    await serverWithDefaultLimits.close();
-  });
-
   test('a client that reads gets all responses', async () => {
     service.apply(createPut('k', 'v'.repeat(MIB)));
     const calls = Array.from({ length: 30 }, () => client.call('/etcdserverpb.KV/Range', { key: b64('k') }));
@@ -171,57 +132,6 @@ describe('requests', () => {
     const call = client.open('/etcdserverpb.KV/Put');
     call.stream.end();
     expect(await call.outcome).toMatchObject({ code: 3, message: 'the call ended without a request' });
-  });
-
-  test('partial requests are buffered up to a limit, and rejected beyond it', LONG, async () => {
-    const partialMessage = Buffer.alloc(MIB);
-    // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
-    partialMessage.writeUInt32BE(2 * MIB - 8, 1);
-    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const greedyClient = new GrpcClient(serverWithDefaultLimits.port);
-    const calls = Array.from({ length: 80 }, () => greedyClient.open('/etcdserverpb.KV/Put'));
-    for (const { stream } of calls) stream.write(partialMessage);
-    const rejection = await Promise.race(calls.map(({ outcome }) => outcome));
-    expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
-    greedyClient.close();
-    await serverWithDefaultLimits.close();
-  });
-});
-
-/** Withholds the node's replies until the server has stopped submitting renewals, and then lets all replies pass. */
-async function answerLate(): Promise<void> {
-  const replies: (() => void)[] = [];
-  service.deliver = (send) => void replies.push(send);
-  const holdSpy = vi.spyOn(FairSocket.prototype, 'setInputHeld');
-  onTestFinished(() => holdSpy.mockRestore());
-  await expect.poll(() => replies.length).toBe(1024);
-  await waitForServerClock(100);
-  expect(replies).toHaveLength(1024);
-  // The other renewals wait in the network, and not in the server's memory.
-  expect(holdSpy.mock.contexts.at(-1)).toMatchObject({
-    isBlocked: true,
-    bytesRead: expect.toSatisfy((bytes: number) => bytes < 40_000),
-  });
-  service.deliver = (send) => void setImmediate(send);
-  for (const send of replies) send();
-}
-
-describe('a burst of renewals', () => {
-  const COUNT = 8000;
-
-  test('is answered in full over gRPC', LONG, async () => {
-    const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
-    for (let ID = 1; ID <= COUNT; ID++) call.send({ ID });
-    call.stream.end();
-    await answerLate();
-    expect([(await call.outcome).code, call.responses.length]).toEqual([0, COUNT]);
-  });
-
-  test('is answered in full through the gateway', LONG, async () => {
-    const init = { method: 'POST', body: '{"ID":1}'.repeat(COUNT) };
-    const response = fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, init);
-    await answerLate();
-    expect((await (await response).text()).match(/"result"/g)).toHaveLength(COUNT);
   });
 });
 

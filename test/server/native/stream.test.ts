@@ -21,7 +21,6 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { createGetRequest } from '../../support/requests.ts';
 import { StoreService } from '../etcd/store-service.ts';
 import { waitForServerClock } from '../server-clock.ts';
-import { LONG } from '../../support/long.ts';
 
 const MIB = 1_048_576;
 const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
@@ -256,7 +255,7 @@ describe('the server bounds the memory that it uses for a client', () => {
 });
 
 describe('a client that reads slowly', () => {
-  test('receives each change of its 1,200 watches once and in order when it resumes reading', LONG, async () => {
+  test('receives each change of its 1,200 watches once and in order when it resumes reading', async () => {
     const connection = await startServerAndConnect();
     const call = connection.startCall('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);

@@ -17,7 +17,7 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 import { FullHistoryEngine, VersionWriter, collectResults, finishBackgroundWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
@@ -31,8 +31,6 @@ import {
   writeRandomVersions,
 } from './lsm-support.ts';
 import { failNthCall } from '../../support/disk-faults.ts';
-
-useMoreIterations();
 
 const OPTIONS: LsmOptions = {
   ...TINY_OPTIONS,

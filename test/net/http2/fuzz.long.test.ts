@@ -8,7 +8,6 @@ import { Http2Connection, type Http2Stream, type StreamListener } from '../../..
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { PREFACE, REQUEST, buildFrame, buildHeaders, buildSettings, uint32 } from '../../support/http2-frames.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
@@ -95,7 +94,7 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
 
 test.each(['server', 'client'] as const)(
   'a %s never throws on corrupted frames',
-  { ...markMatchingTestsAsLong(/client/), timeout: 120_000 },
+  { timeout: 120_000 },
   async (role) => {
     const random = new Random(`broken ${role}`);
     const rounds = scaleIterations(40_000);

@@ -7,7 +7,6 @@ import type { Readable } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { NO_LEADER } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { LONG } from '../../support/long.ts';
 import { openRawConnection } from '../raw-connection.ts';
 import { StoreService } from './store-service.ts';
 
@@ -127,7 +126,7 @@ describe.each([
     expect(service.requests).toEqual([]);
   });
 
-  test('only a watch that requires a leader ends when the leader is lost', LONG, async () => {
+  test('only a watch that requires a leader ends when the leader is lost', async () => {
     const [plain, strict] = [post('/v3/watch'), post('/v3/watch', REQUIRE_LEADER)];
     for (const { body, lines } of [plain, strict]) {
       body.write('{"create_request":{"key":"YQ=="}}');

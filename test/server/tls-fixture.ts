@@ -1,0 +1,38 @@
+/** Starts servers and clients for the tests of TLS. */
+import { type ConnectOptions, connect } from '../../src/client/connect.ts';
+import type { Certificates } from '../../src/net/tls.ts';
+import { NodeServer } from '../../src/server/node-server.ts';
+import { FakeService } from './fake-service.ts';
+
+/** The servers that the current test has started. */
+export const servers: NodeServer[] = [];
+
+export async function closeServers(): Promise<void> {
+  await Promise.all(servers.splice(0).map((server) => server.close()));
+}
+
+/** Starts a server, and returns its port. */
+export async function startServer(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
+  const limits = { idleMs: 2000, partialRequestMs: 300, lingerMs: 100, writeStallMs: 500 };
+  const server = await NodeServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service,
+    forward: true,
+    limits,
+    ...(tls && { tls }),
+  });
+  servers.push(server);
+  return server.port;
+}
+
+/** Sets a key and gets it. */
+export async function setAndGet(port: number, options: ConnectOptions): Promise<string | undefined> {
+  const client = await connect(`127.0.0.1:${port}`, { timeoutMs: 5000, ...options });
+  try {
+    await client.set('a', '1');
+    return await client.getText('a');
+  } finally {
+    await client.close();
+  }
+}
