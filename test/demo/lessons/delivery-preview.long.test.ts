@@ -3,7 +3,7 @@
  * alarm.
  */
 import { expect, test } from 'vitest';
-import { expectTruePredictions } from './predictions.ts';
+import { expectTruePredictions, expectVariedPredictions } from './predictions.ts';
 
 test.each([
   [1, { extensions: [] }],
@@ -17,3 +17,5 @@ test.each([
   // The run must have exercised more than three kinds of prediction.
   expect((await expectTruePredictions(seed, context)).size).toBeGreaterThan(3);
 });
+
+test('predicts what the real nodes do, with {"extensions":[]}', () => expectVariedPredictions({ extensions: [] }));

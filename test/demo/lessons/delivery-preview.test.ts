@@ -3,8 +3,7 @@ import { expect, test } from 'vitest';
 import { previewDelivery } from '../../../src/demo/lessons/delivery-preview.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
-import { expectTruePredictions } from './predictions.ts';
+import { expectVariedPredictions } from './predictions.ts';
 
 const LAGGING_LOG_SCRIPT =
   'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
@@ -39,11 +38,4 @@ test.each([
   });
 });
 
-test.each([{}, { extensions: [] }])(
-  'predicts what the real nodes do, with %j',
-  markMatchingTestsAsLong(/extensions/),
-  async (context) => {
-    // The run must have exercised more than four kinds of prediction.
-    expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
-  },
-);
+test('predicts what the real nodes do, with {}', () => expectVariedPredictions({}));

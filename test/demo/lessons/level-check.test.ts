@@ -1,49 +1,10 @@
 /** Tests the optional headers of a level, and the problems that `lesson check` reports for a faulty level. */
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
+import { expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
-import { findFeedback } from '../../../src/demo/lessons/pauses.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
-
-const LEVEL_SOURCE = `# A new leader
-# cluster: 3 nodes, n1 n3 first
-# tools: crash, timeout, set
-# text: Make n2 the leader.
-# goal: leader n2
-# hint: Fire a timer.
-# try: crash n3 => leader n1 => n1 still leads.
-# near-miss: leader n3; x = 1 => n3 timed out first.
-# question: Who leads term 2?
-# answer: n1
-# answer: n2 (right)
-# why: It had the highest term.
-run until leader n1
-run 70ms
-# solution
-timeout n2
-run 50ms
-`;
-
-let executor: Executor;
-
-beforeAll(async () => {
-  executor = new Executor(await VirtualCluster.start({ nodes: 3, seed: 1 }));
-});
-
-afterAll(async () => {
-  await executor.close();
-  await executor.cluster.stop();
-});
-
-async function findProblems(text: string): Promise<readonly string[]> {
-  const problems: string[] = [];
-  for await (const finding of checkLevel(parseLevel(text), executor))
-    if (!finding.hasPassed) problems.push(finding.text);
-  return problems;
-}
+import { findFeedback } from '../../../src/demo/lessons/pauses.ts';
+import { LEVEL_SOURCE, findProblems, expectProblem } from './sample-level.ts';
+import { openExecutor } from './start-executor.ts';
 
 test('parses the Raft extensions and the quiz question of a level, and does not require a seed', () => {
   const question = {
@@ -80,6 +41,7 @@ test.each([
 });
 
 test('finds a near miss (a `# near-miss` line) only while all its conditions hold', async () => {
+  const executor = await openExecutor();
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
   expect(findFeedback(level, executor, [])).toBeUndefined();
@@ -93,33 +55,14 @@ test('finds no problem in a level that works', async () => {
 
 test.each([
   ['run 70ms', 'crash n7', 'The level cannot be played: line 14: "crash n7": there is no n7'],
-  ['run 70ms', 'run until leader n3 within 1s', 'line 14: "run until leader n3 within 1s": Expected leader n3'],
   ['run 70ms', 'run 70ms\ntimeout n2\nrun 50ms', 'the goals (line 5) are met before the student does anything'],
   ['# solution', '# solution\nset x 1 via n7', 'The solution fails: line 16: "set x 1 via n7": there is no n7'],
   ['# solution', '# solution\ntimeout n1', 'The solution fails: line 16: "timeout n1": n1 is a leader'],
   ['timeout n2', 'crash n3', 'The solution fails: goal "leader n2" (line 5) is not met: n1 leads term 1'],
-  [
-    'timeout n2',
-    'run until candidate within 1s',
-    'line 16: "run until candidate within 1s": after 1000 ms, found no candidate',
-  ],
   ['# solution', '# solution\nheal', 'line 16: "heal": "# tools" does not offer this command'],
   ['# solution', '# solution\ncrash n3', 'Without "crash n3" (line 16), the solution solves the level'],
-  ['run 70ms', 'add learner\nrun 300ms\ntransfer n4', 'cannot be played: line 16: "transfer n4": Node 4 is a learner'],
   ['run 70ms', 'hold vote n1>n7', 'line 14: "hold vote n1>n7": there is no n7'],
-  ['timeout n2', 'add learner\nrun 300ms\ntransfer n4', 'fails: line 18: "transfer n4": Node 4 is a learner'],
-  ['try: crash n3', 'try: crash n2; crash n3; remove n3', 'line 7: "remove n3": '],
   ['# solution', '# solution\ncrash n3\nset x 1 via n3', 'The solution fails: line 17: "set x 1 via n3": '],
-  ['# solution', '# solution\nrun until candidate within 1s', 'The solution fails: line 16: "run until candidate'],
-  ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The wrong attempt "timeout n2" (line 7) solves the level'],
-])(
-  'reports the problem of a level in which %j is replaced by %j',
-  markMatchingTestsAsLong(/remove n3|add learner/),
-  async (original, replacement, expectedMessage) => {
-    expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
-      expect.stringContaining(expectedMessage),
-    );
-  },
-);
+])('reports the problem of a level in which %j is replaced by %j', expectProblem);

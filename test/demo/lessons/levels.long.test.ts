@@ -2,22 +2,17 @@
  * Checks every level. The solution must solve the level without any unnecessary action. If the level disables a Raft rule, the
  * solution must fail once that rule is enabled. The typical wrong attempts must not solve the level.
  */
-import { expect, onTestFinished, test } from 'vitest';
-import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
+import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
+import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
+import { defined } from '../../../src/lib/assert.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
-import { startExecutor } from './start-executor.ts';
-
-async function openExecutor(): Promise<Executor> {
-  const executor = await startExecutor();
-  onTestFinished(async () => {
-    await executor.close();
-    await executor.cluster.stop();
-  });
-  return executor;
-}
+import { openExecutor } from './start-executor.ts';
 
 test('every level passes its checks, and re-enabling its disabled Raft rule prevents a step of the solution', async () => {
   const executor = await openExecutor();
@@ -36,3 +31,28 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
   expect(findingCount).toBeGreaterThan(120);
   expect(ruleEffects).toEqual([...RULE_EFFECTS].map(([name, text]) => [name, expect.stringMatching(text)]));
 }, 600_000);
+
+test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
+  'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
+  async (name) => {
+    const executor = await openExecutor();
+    const level = defined(
+      LEVELS.find((each) => each.name === name),
+      name,
+    );
+    await playLevel(level, level.solution, executor);
+    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
+    expect(ruleEffect?.text).toMatch(defined(RULE_EFFECTS.get(name), name));
+    expect(executor.findEvidence(parseGoals(level))).toBeUndefined();
+  },
+);
+
+test('the example level in README.md passes all checks', async () => {
+  const executor = await openExecutor();
+  const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
+  const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
+  const findings: LevelCheckResult[] = [];
+  for await (const finding of checkLevel(level, executor)) findings.push(finding);
+  expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);
+  expect(findings).toHaveLength(4);
+});

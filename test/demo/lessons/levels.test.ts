@@ -1,51 +1,18 @@
 /** Tests the format of levels, and a few solutions. levels.long.test.ts checks every level. */
-import { readFileSync } from 'node:fs';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
-import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
+import { describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
+import { countSolutionActions, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
-import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
-import { defined } from '../../../src/lib/assert.ts';
-import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
-import { RULE_EFFECTS } from './rule-effects.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
-import { startExecutor } from './start-executor.ts';
-
-let executor: Executor;
-
-beforeAll(async () => {
-  executor = await startExecutor();
-});
-
-afterAll(async () => {
-  await executor.close();
-  await executor.cluster.stop();
-});
+import { openExecutor } from './start-executor.ts';
 
 /** One level of each chapter. */
 const SAMPLE_LEVELS = [...new Map(LEVELS.map((level) => [level.chapter, level])).values()];
 
 test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
+  const executor = await openExecutor();
   const { evidence } = await playLevel(level, level.solution, executor);
   expect(evidence?.length).toBe(level.goals.length);
 });
-
-test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
-  'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  markMatchingTestsAsLong(/figure-8|committed-without-a-majority/),
-  async (name) => {
-    const level = defined(
-      LEVELS.find((each) => each.name === name),
-      name,
-    );
-    await playLevel(level, level.solution, executor);
-    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
-    expect(ruleEffect?.text).toMatch(defined(RULE_EFFECTS.get(name), name));
-    expect(executor.findEvidence(parseGoals(level))).toBeUndefined();
-  },
-);
 
 const LEVEL_SOURCE = `# Two kings, again
 # cluster: 3 nodes, seed 1, n1 n2 first
@@ -118,13 +85,4 @@ describe('parseLevel()', () => {
       expect(() => parseLevel(LEVEL_SOURCE.replace(original, () => replacement))).toThrow(expectedMessage);
     },
   );
-});
-
-test('the example level in README.md passes all checks', LONG, async () => {
-  const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
-  const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
-  const findings: LevelCheckResult[] = [];
-  for await (const finding of checkLevel(level, executor)) findings.push(finding);
-  expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);
-  expect(findings).toHaveLength(4);
 });

@@ -99,3 +99,9 @@ export function expectTruePredictions(
     return checkedPatterns;
   });
 }
+
+/** Checks that the predictions come true in one run with a fixed seed. */
+export async function expectVariedPredictions(context: Pick<RunSetup, 'extensions'>): Promise<void> {
+  // The run must have exercised more than four kinds of prediction.
+  expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
+}

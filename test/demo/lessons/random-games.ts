@@ -3,13 +3,13 @@
  * violation in a game is therefore a real bug in the store.
  */
 import { expect } from 'vitest';
+import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
+import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { parseCondition } from '../../../src/sim/script/conditions.ts';
-import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
-import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
+import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 
 const COMMANDS_PER_GAME = 12;
@@ -61,7 +61,7 @@ function generateCommand(syntax: string, random: Random): string {
  * Plays `gameCount` games with the seeds 1, 2, and so on, and checks that none violates a safety property. Returns the number of
  * client requests that got a response.
  */
-export async function playAndCheckGames(gameCount: number): Promise<number> {
+async function playAndCheckGames(gameCount: number): Promise<number> {
   const executor = await startExecutor();
   let responseCount = 0;
   try {
@@ -75,4 +75,10 @@ export async function playAndCheckGames(gameCount: number): Promise<number> {
     await executor.cluster.stop();
   }
   return responseCount;
+}
+
+/** Plays the games, and checks that they were both safe and eventful. */
+export async function expectSafeGames(gameCount: number): Promise<void> {
+  // The response count shows that the cluster made progress during the games.
+  expect(await playAndCheckGames(gameCount)).toBeGreaterThan(10 * gameCount);
 }

@@ -6,7 +6,6 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 let executor: Executor;
 
@@ -144,25 +143,21 @@ function expectFacts(expectedFacts: readonly string[], fromIndex: number): void 
   ).toEqual([]);
 }
 
-test.each(TOUR)(
-  'the texts of the page "$title" agree with the state of the servers',
-  markMatchingTestsAsLong(/One leader|Overwriting|stale|Up-to-date|Applying|behind|safety/),
-  async (page) => {
-    const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
-    await startLesson(page, executor);
-    const startIndex = executor.time.trace().length;
-    expectFacts(start, startIndex);
-    const goals = parseGoals(page);
-    expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
-    for (const action of page.solution.map(parseAction)) await waitForNextLine(action, executor.perform(action));
-    expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
-    expectFacts(end, startIndex);
-    expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
-    expect(executor.time.violation()).toBeUndefined();
-    // A page asks the student for at most one action.
-    expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
-  },
-);
+test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
+  const { start, correctAnswer, end = [] } = defined(EXPECTED_FACTS_BY_TITLE[page.title], page.title);
+  await startLesson(page, executor);
+  const startIndex = executor.time.trace().length;
+  expectFacts(start, startIndex);
+  const goals = parseGoals(page);
+  expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
+  for (const action of page.solution.map(parseAction)) await waitForNextLine(action, executor.perform(action));
+  expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
+  expectFacts(end, startIndex);
+  expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
+  expect(executor.time.violation()).toBeUndefined();
+  // A page asks the student for at most one action.
+  expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
+});
 
 test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {
   await startLesson(LANDING_PAGE, executor);

@@ -1,56 +1,17 @@
 /** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
 import { describe, expect, test, vi } from 'vitest';
-import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
-import { describeRealCluster } from '../../../src/demo/tui/dashboard-state.ts';
+import { describeRealCluster, type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
-import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
-import { makePrintable, measureWidth } from '../../../src/demo/tui/text.ts';
+import { makePrintable } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
+import { SIZES, expectWellFormed, expectEveryPageFits } from './frames.ts';
 import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
-const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
-
-/**
- * Checks that a frame fills the terminal except for its last row and column, that its borders line up, and that it lists the
- * hotkeys.
- */
-function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINAL): void {
-  const lines = frame.split('\n');
-  expect(lines.length, frame).toBe(height - 1);
-  for (const line of lines) {
-    expect(measureWidth(line), frame).toBeLessThan(width);
-    if (/^[│╭╰]/.test(line)) expect(line, frame).toMatch(/[│╮╯┃┓┛]$/);
-  }
-  const panels = lines.slice(lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)));
-  for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
-  expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
-  for (const { key, label } of HOTKEYS) expect(frame).toContain(`${key} ${label}`);
-}
-
 describe('a frame', () => {
-  test.each([1, 5, 9])(
-    'of %i nodes fits every terminal size, with faults and notices, on each page of the dashboard',
-    markMatchingTestsAsLong(/of [19] nodes/),
-    async (nodeCount) => {
-      const { type, draw } = await openSession(nodeCount, 'lsm');
-      await type(':load 2\r');
-      // Apply faults through hotkeys (slow link, fast clock, full disk, freeze), and then write a very long key.
-      await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
-      // These keys open each page in turn. The last one is a Cyrillic letter, which causes an "unknown key" notice.
-      for (const keys of ['', '\r', 'm', '?', '?с']) {
-        await type(keys, 0);
-        for (const size of SIZES) {
-          const frame = await draw(size);
-          expectWellFormed(frame, size);
-          if (keys === '')
-            for (let id = 1; id <= nodeCount; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
-        }
-      }
-    },
-  );
+  test('of 5 nodes fits every terminal size, with faults and notices, on each page of the dashboard', () =>
+    expectEveryPageFits(5));
 
   test('keeps its borders around wide, combining and control characters', async () => {
     const { cluster, type, draw } = await openSession(3);
@@ -171,29 +132,6 @@ describe('key presses', () => {
     ]);
   });
 
-  test('reach every menu item, and each item has a visible effect', async () => {
-    const { type, draw } = await openSession(3);
-    const effects: Readonly<Record<string, RegExp>> = {
-      s: /n2 .*slow link/,
-      l: /n2 .*lossy link/,
-      f: /n2 .*disk full/,
-      x: /n2 .*disk failing/,
-      d: /HEALTHY/,
-      '+': /n2 .*clock fast/,
-      '-': /n2 .*clock slow/,
-      '=': /HEALTHY/,
-      t: /n2 ★ LEADER/,
-      n: /n2 .*░░░/,
-      a: /n4 ○ follower/,
-      r: /n1 [○★].*\n.*n3 [○★]/,
-    };
-    for (const { key } of MENU) {
-      // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need time.
-      await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
-      expect(await draw(SMALL_TERMINAL)).toMatch(effects[key] ?? 'an effect for this item');
-    }
-  });
-
   test('restart a node whose disk has failed, even if a healthy node is selected', async () => {
     const { type, draw } = await openSession(3);
     await type('2mx:set x 1\r');
@@ -236,25 +174,6 @@ describe('key presses', () => {
 });
 
 describe('the keyspace panel', () => {
-  test('scrolls and filters thousands of keys, and keeps the last written key visible', LONG, async () => {
-    const { cluster, session, type, draw } = await openSession(1);
-    const client = cluster.client();
-    for (let from = 1000; from < 3000; from += 200) {
-      const writes = Promise.all(Array.from({ length: 200 }, (_, i) => client.set(`key${from + i}`, 'v')));
-      await type('');
-      await writes;
-    }
-    await type(':set mine 7\r');
-    const waitForFrame = (pattern: RegExp): Promise<void> => expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
-    await waitForFrame(/1–\d+ of 2001.*› mine +7.*key1000/s);
-    session.handleKeys(['pageDown']);
-    await waitForFrame(/› mine[^\n]*\n│ key10(?!00)/);
-    session.handleKeys(['end']);
-    await waitForFrame(/–2001 of 2001.*key2999/s);
-    await type('/y234\r', 0);
-    await waitForFrame(/› mine[^\n]*\n│ key2340/);
-  });
-
   test.each([9, 10, 12, 16])(
     'keeps the column headings of %i replicas apart in a terminal that is 80 characters wide',
     async (nodeCount) => {

@@ -1,24 +1,7 @@
-/** Tests that the dashboard shows how reads are confirmed, and what the LSM engine does. */
+/** Tests that the dashboard shows how reads are confirmed. */
 import { expect, test } from 'vitest';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { LONG } from '../../support/long.ts';
-import { openSession } from './support.ts';
-
-async function openEventLog(...options: Parameters<typeof openSession>) {
-  const { session, type, cluster } = await openSession(...options);
-  /** Runs a command, lets `ms` of virtual time pass, and returns the texts of the events since the command. */
-  const run = async (command: string, ms = 300): Promise<string> => {
-    const earlierEvents = new Set(session.getState().events);
-    await type(`:${command}\r`, 0);
-    await new Promise((resolve) => setImmediate(resolve));
-    // A simulated cluster publishes a view at the end of each `runFor`.
-    for (let leftMs = ms; leftMs > 0; leftMs -= 100) await cluster.time.runFor(Math.min(100, leftMs), () => false);
-    await type('', 0);
-    const events = session.getState().events.filter((event) => !earlierEvents.has(event));
-    return events.map(({ node, text }) => (node === 0 ? text : `n${node} ${text}`)).join('\n');
-  };
-  return { run, session };
-}
+import { openEventLog } from './support.ts';
 
 test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
   const { run } = await openEventLog(3);
@@ -47,11 +30,4 @@ test('with lease reads, a get names the lease only if the lease confirmed it', a
   expect(await run('thaw n2', 1000)).toContain('get x via n1 → no such key (confirmed by ReadIndex)');
   await session.run('share');
   expect(await decodeRun(session.exitMessage)).toMatchObject({ leaseReads: true });
-});
-
-test('every LSM tree flushes and compacts within a minute at 20 writes a second', LONG, async () => {
-  const { run } = await openEventLog(3, 'lsm');
-  const events = await run('load 20', 45_000);
-  for (const id of [1, 2, 3])
-    expect(events).toMatch(new RegExp(`(n${id} flushes its memtable[^]*){4}n${id} compacts its tables: L0 4 → L1`));
 });

@@ -90,3 +90,31 @@ export async function startStudent(nodeCount: number, seed: number, ...commands:
   student.tour.open();
   return student;
 }
+
+/** Takes the whole tour, and compares each explanation with the state of the cluster. */
+export async function expectTrueExplanations({ nodes, seed }: { nodes: number; seed: number }): Promise<void> {
+  const student = await startStudent(nodes, seed, 'load 2');
+  const { cluster } = student.executor;
+  const firstLeader = student.leader;
+  await student.followTour(2);
+  expect(student.explanations[0]).toContain(`n${firstLeader} is the leader`);
+  expect(student.explanations[0]?.includes('An even number')).toBe(nodes % 2 === 0);
+  const entry = cluster.view().nodes[firstLeader - 1]?.status?.local.log.find(({ summary }) => summary === 'x=1');
+  expect(student.explanations[1]).toContain(`index ${entry?.index}, marked with term ${entry?.term}`);
+  await student.followTour(4);
+  const secondLeader = student.leader;
+  expect(student.explanations[2]).toContain(
+    `n${secondLeader} became a candidate: it moved to term ${cluster.view().term}`,
+  );
+  expect(student.explanations[3]).toContain(`n${firstLeader} started as a follower`);
+  await student.followTour(5);
+  const { commit, last } = defined(cluster.view().nodes[secondLeader - 1]?.status, 'a status').raft;
+  expect(student.explanations[4]).toContain(`n${secondLeader} could not commit entries ${commit + 1} to ${last.index}`);
+  expect(student.explanations[4]).toContain(`The majority elected n${student.leader}`);
+  await student.followTour();
+  expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
+  expect(student.explanations[6]).toMatch(/waits for a majority.*\n.*ReadIndex/);
+  expect(student.explanations[7]).toContain('InstallSnapshot');
+  expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
+  expect(student.explanations[9]).toContain(`n${student.leader} became leader in term ${cluster.view().term}`);
+}

@@ -3,13 +3,15 @@ import { stripVTControlCharacters } from 'node:util';
 import { renderToString } from 'ink';
 import { createElement } from 'react';
 import { onTestFinished } from 'vitest';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { countKeyspaceRows, Screen } from '../../../src/demo/tui/components/screen.tsx';
+import type { DashboardState } from '../../../src/demo/tui/dashboard-state.ts';
+import { describeEvent } from '../../../src/demo/tui/event-text.ts';
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import type { Size } from '../../../src/demo/tui/layout.ts';
 import { DashboardSession } from '../../../src/demo/tui/session.ts';
 import { createStoreSource } from '../../../src/demo/tui/source.ts';
 import { FILLER } from '../../../src/demo/tui/text.ts';
-import type { DashboardState } from '../../../src/demo/tui/dashboard-state.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 export const SMALL_TERMINAL: Size = { width: 80, height: 24 };
@@ -46,4 +48,33 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
   };
   await type('');
   return { cluster, session, type, draw };
+}
+
+/**
+ * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The line for a
+ * user action consists only of `text`, so it becomes empty.
+ */
+export function formatLines(events: readonly ClusterEvent[]): string {
+  return events
+    .flatMap((event) => {
+      const line = describeEvent({ ...event, text: '' });
+      return line === undefined ? [] : [`${event.node} ${line.tone}: ${line.text}`];
+    })
+    .join('\n');
+}
+
+export async function openEventLog(...options: Parameters<typeof openSession>) {
+  const { session, type, cluster } = await openSession(...options);
+  /** Runs a command, lets `ms` of virtual time pass, and returns the texts of the events since the command. */
+  const run = async (command: string, ms = 300): Promise<string> => {
+    const earlierEvents = new Set(session.getState().events);
+    await type(`:${command}\r`, 0);
+    await new Promise((resolve) => setImmediate(resolve));
+    // A simulated cluster publishes a view at the end of each `runFor`.
+    for (let leftMs = ms; leftMs > 0; leftMs -= 100) await cluster.time.runFor(Math.min(100, leftMs), () => false);
+    await type('', 0);
+    const events = session.getState().events.filter((event) => !earlierEvents.has(event));
+    return events.map(({ node, text }) => (node === 0 ? text : `n${node} ${text}`)).join('\n');
+  };
+  return { run, session };
 }

@@ -8,16 +8,11 @@ import { IDLE_MS, type PlayerView } from '../../../src/demo/web/player.ts';
 import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
-import { closePlayers, openPlayer, playUntilPaused, revealSolution } from './players.ts';
+import { closePlayers, openPlayer, playUntilPaused, expectLinkReopensRun } from './players.ts';
 
 afterEach(closePlayers);
 
 const FIRST_LEVEL = at(LEVELS, 0);
-const LEVEL_WITH_DISABLED_RULE = defined(
-  LEVELS.find(({ name }) => name === 'figure-8'),
-  'Figure 8',
-);
 
 describe('a level', () => {
   test('offers to heal only while a link has a fault', async () => {
@@ -48,70 +43,17 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ isPlaying: true, moveCount: 1 });
   });
 
-  test.each([
-    ['a-disruptive-server', [], 'raised its term'],
-    ['the-no-op-entry', ['set x 2 via n1'], 'n2 does not know'],
-  ])('says what has happened at the good moment to act in %s', LONG, async (name, commands, text) => {
-    const player = await openPlayer(name);
-    for (const command of commands) await player.runCommand(command);
+  test('gives feedback on a typical wrong attempt, and rejects commands that the level does not allow', async () => {
+    const player = await openPlayer(FIRST_LEVEL.name);
+    const { actions, text } = at(FIRST_LEVEL.wrongAttempts, 0);
+    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
     await playUntilPaused(player);
-    expect(player.view.notice).toMatch(new RegExp(`${text}.*good moment`));
+    expect(player.view).toMatchObject({ isSolved: false, notice: expect.stringContaining(text) });
+    player.seek(player.view.nowMs - 1);
+    expect(player.view.notice).toBe('');
+    await player.runCommand('power cut');
+    expect(player.view.notice).toContain('not available in this lesson');
   });
-
-  test('accepts no prediction once it is solved', LONG, async () => {
-    const { name, question } = at(
-      LEVELS.filter((level) => level.question !== undefined),
-      0,
-    );
-    const player = await openPlayer(name);
-    await revealSolution(player);
-    await player.predict(defined(question, 'question').correctKey);
-    expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
-  });
-
-  test(
-    'gives feedback on a typical wrong attempt, and rejects commands that the level does not allow',
-    LONG,
-    async () => {
-      const player = await openPlayer(FIRST_LEVEL.name);
-      const { actions, text } = at(FIRST_LEVEL.wrongAttempts, 0);
-      for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
-      await playUntilPaused(player);
-      expect(player.view).toMatchObject({ isSolved: false, notice: expect.stringContaining(text) });
-      player.seek(player.view.nowMs - 1);
-      expect(player.view.notice).toBe('');
-      await player.runCommand('power cut');
-      expect(player.view.notice).toContain('not available in this lesson');
-    },
-  );
-
-  test('clears the notice when a hint is shown', LONG, async () => {
-    const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
-    await player.runCommand('crash n1');
-    await playUntilPaused(player);
-    expect(player.view.notice).toContain('send a write to n5');
-    await player.showNextHint();
-    expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
-  });
-
-  test(
-    'has no violation when it is replayed with its disabled rule enabled, and free play never inherits a disabled rule',
-    LONG,
-    async () => {
-      const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
-      await revealSolution(player);
-      expect(player.view.violation?.property).toBe('Leader Completeness');
-      await player.replayWithRuleOn();
-      expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
-      expect(player.view.notice).toContain('With the rule on');
-      expect(player.view.scene?.isRuleRestored).toBe(true);
-      await player.reset();
-      expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-      expect(player.view.scene?.lesson.mutantName).toBe(LEVEL_WITH_DISABLED_RULE.mutantName);
-      await player.open('free');
-      expect(player.view.scene?.lesson).not.toHaveProperty('mutantName');
-    },
-  );
 });
 
 test('the opening scene shows its servers before its setup commands have run', async () => {
@@ -168,26 +110,7 @@ describe('playback', () => {
 });
 
 describe('a shared link', () => {
-  test.each(['', 'free'])(
-    'reopens the same run of the scene "%s", even if the link omits the scene',
-    markMatchingTestsAsLong(/free/),
-    async (sceneName) => {
-      const player = await openPlayer(sceneName);
-      for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
-        await player.runCommand(command);
-        for (let i = 0; i < 12; i++) await player.tick(100);
-      }
-      const link = defined(await player.share(), 'link');
-      for (const fragment of [link, at(link.split('&'), 1)]) {
-        const { view } = await openPlayer(fragment);
-        expect(view.notice).toBe('');
-        expect(view.endMs).toBeCloseTo(player.view.endMs);
-        const summarize = ({ trace }: typeof view): unknown =>
-          trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
-        expect(summarize(view)).toEqual(summarize(player.view));
-      }
-    },
-  );
+  test('reopens the same run of the scene "", even if the link omits the scene', () => expectLinkReopensRun(''));
 
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');

@@ -1,5 +1,7 @@
 /** Opens headless players for tests, and closes them. */
+import { expect } from 'vitest';
 import { Player } from '../../../src/demo/web/player.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
 
 const players: Player[] = [];
 
@@ -24,4 +26,22 @@ export async function playUntilPaused(player: Player): Promise<void> {
 export async function revealSolution(player: Player): Promise<void> {
   const { hints = [], solution = [] } = player.view.scene?.lesson ?? {};
   while (!player.view.isSolved && player.view.hintCount < hints.length + solution.length) await player.showNextHint();
+}
+
+/** Plays a few commands in the scene, and checks that a shared link leads to the same state. */
+export async function expectLinkReopensRun(sceneName: string): Promise<void> {
+  const player = await openPlayer(sceneName);
+  for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
+    await player.runCommand(command);
+    for (let i = 0; i < 12; i++) await player.tick(100);
+  }
+  const link = defined(await player.share(), 'link');
+  for (const fragment of [link, at(link.split('&'), 1)]) {
+    const { view } = await openPlayer(fragment);
+    expect(view.notice).toBe('');
+    expect(view.endMs).toBeCloseTo(player.view.endMs);
+    const summarize = ({ trace }: typeof view): unknown =>
+      trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
+    expect(summarize(view)).toEqual(summarize(player.view));
+  }
 }

@@ -4,7 +4,6 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Chromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
@@ -29,7 +28,6 @@ describe('the page, when it is loaded from a web server', NEEDS_CHROMIUM, () => 
   // Apache's AddDefaultCharset declares a charset for every page.
   test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
     'works with the content type text/html%s',
-    markMatchingTestsAsLong(/text\/html$|ISO/),
     async (suffix) => {
       charsetSuffix = suffix;
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the server listens on a TCP port
