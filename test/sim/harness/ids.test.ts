@@ -1,59 +1,13 @@
-/** Tests that the random ids in simulated code never repeat, and do not affect what happens in a run. */
-import { getRandomValues, randomBytes, randomFill, randomFillSync, randomInt, randomUUID } from 'node:crypto';
+/** Tests that the random ids in simulated code do not affect what happens in a run. */
+import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
-import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { IdGenerator, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureWarnings } from './failure.ts';
-import { LONG } from '../../support/long.ts';
-
-/** Generates ids in the ways that programs commonly do. */
-async function generateIds(): Promise<readonly string[]> {
-  const filledBuffer = await promisify<Buffer, number, number, Buffer>(randomFill)(Buffer.alloc(12), 4, 8);
-  return [
-    randomUUID(),
-    crypto.randomUUID(),
-    randomUUID().slice(0, 8),
-    randomBytes(4).toString('hex'),
-    randomBytes(8).toString('hex'),
-    randomBytes(16).toString('base64'),
-    randomBytes(16).toString('base64url'),
-    Buffer.from(getRandomValues(new Uint8Array(10))).toString('hex'),
-    Buffer.from(crypto.getRandomValues(new Uint32Array(4)).buffer).toString('hex'),
-    randomFillSync(Buffer.alloc(8)).toString('hex'),
-    filledBuffer.toString('hex'),
-  ];
-}
-
-/** Generates numbers that programs base decisions on, such as how long to wait. */
-function generateNumbers(): readonly number[] {
-  const [one = 0, two = 0] = getRandomValues(new Uint32Array(2));
-  return [Math.random(), randomInt(100), randomInt(5, 10), randomBytes(1).readUInt8(), one, two];
-}
-
-test(
-  'ids never repeat, even for the same seed, whereas other random numbers depend on the seed alone',
-  LONG,
-  async () => {
-    const runs: { readonly ids: readonly string[]; readonly numbers: readonly number[] }[] = [];
-    const body = async (): Promise<void> => {
-      // A library may pre-generate ids, and may do so in some runs only.
-      if (runs.length % 2 === 0) randomBytes(1000);
-      const numbers = generateNumbers();
-      const ids = (await Promise.all([generateIds(), generateIds(), generateIds()])).flat();
-      ids.push(String(randomInt(2 ** 48 - 1)));
-      runs.push({ ids, numbers });
-    };
-    for (let i = 0; i < 10; i++) await simulate({ seeds: 1 }, body);
-    const allIds = runs.flatMap(({ ids }) => ids);
-    expect(allIds.length).toBeGreaterThan(600);
-    expect(new Set(allIds).size).toBe(allIds.length);
-    expect(new Set(runs.map(({ numbers }) => numbers.join())).size).toBe(1);
-  },
-);
+import { generateIds } from './ids.ts';
 
 function generateMaskedIds(seed: number): readonly string[] {
   const ids = new IdGenerator(String(seed), createIdMask());

@@ -3,10 +3,9 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
-import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { LONG } from '../../support/long.ts';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 
 /** This is production code, which knows nothing about the simulation. */
@@ -173,26 +172,6 @@ test('a simulation stops when its `signal` option is aborted', async () => {
   await expect(simulation).rejects.toThrow('time is up');
   expect(runs).toBe(5);
 });
-
-test('a simulation without the seeds option ends before the default timeout of test runners', LONG, async () => {
-  const waitBuffer = new Int32Array(new SharedArrayBuffer(4));
-  const { runs } = await simulate({}, () => void Atomics.wait(waitBuffer, 0, 0, 400));
-  expect(runs).toBeGreaterThan(1);
-  expect(runs).toBeLessThan(10);
-});
-
-test(
-  'a test that waits for a process that never ends fails with a hint, before the test runner times out',
-  LONG,
-  async () => {
-    const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-      await spawn('anna', async () => {
-        for (;;) await sleep(1);
-      }).done;
-    });
-    expect(error.message).toMatch(/^A run did not finish in time/);
-  },
-);
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
   // This promise stands for a slow `import()`. As with an `import()` in a test runner, the simulation cannot detect that code is

@@ -20,7 +20,6 @@ import {
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -89,7 +88,7 @@ describe('checkHistory() finishes in time', () => {
       500,
     ],
     ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 500],
-  ])('%s', markMatchingTestsAsLong(/100,000/), (_, params, keys, limitMs) => {
+  ])('%s', (_, params, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
       generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
     ).flat();

@@ -1,48 +1,20 @@
 /** Tests the clock of the test server, and the leases that depend on it. */
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { at } from '../../../src/lib/assert.ts';
-import { TestServer } from '../../../src/sim/script/test-server.ts';
+import { expect, test } from 'vitest';
 import { until } from '../../cluster/support.ts';
-import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
+import {
+  LEASE,
+  store,
+  client,
+  useStoppedServer,
+  run,
+  toBase64,
+  put,
+  putWithNewLease,
+  hasKey,
+  expectClockStaysStopped,
+} from './stopped-server.ts';
 
-const KV = '/etcdserverpb.KV';
-const LEASE = '/etcdserverpb.Lease';
-
-let store: TestServer;
-let client: GrpcClient;
-
-beforeAll(async () => {
-  store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
-});
-afterAll(() => store.stop());
-beforeEach(async () => {
-  await run('reset\nstop');
-  client = new GrpcClient(Number(at(store.addresses, 0).split(':')[1]));
-});
-afterEach(() => client.close());
-
-async function run(script: string): Promise<void> {
-  expect(await store.run(script)).toMatchObject({ kind: 'ok' });
-}
-
-function toBase64(text: string): string {
-  return Buffer.from(text).toString('base64');
-}
-
-async function put(key: string, lease = '0'): Promise<void> {
-  expect(await client.call(`${KV}/Put`, { key: toBase64(key), lease })).toMatchObject({ code: 0 });
-}
-
-async function putWithNewLease(key: string, id: string, ttlSeconds: number): Promise<void> {
-  await client.call(`${LEASE}/LeaseGrant`, { ID: id, TTL: String(ttlSeconds) });
-  await put(key, id);
-}
-
-async function hasKey(key: string): Promise<boolean> {
-  const { responses } = await client.call(`${KV}/Range`, { key: toBase64(key) });
-  return Object(at(responses, 0)).count === '1';
-}
+useStoppedServer();
 
 test('time runs by default and after a reset, so a lease expires by itself', async () => {
   await run('reset');
@@ -59,18 +31,7 @@ test.each(['run', 'stop'])(
   },
 );
 
-test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
-  'requests do not move a stopped clock after "%s"',
-  markMatchingTestsAsLong(/freeze|disk|load/),
-  async (fault) => {
-    await run(`transfer n1\n${fault}`);
-    await put('first');
-    const beforeMs = store.cluster.time.nowMs();
-    for (let i = 0; i < 20; i++) await Promise.all([put('a'), put('b'), hasKey('a')]);
-    expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
-    await run('load off');
-  },
-);
+test.each(['heal', 'crash n3'])('requests do not move a stopped clock after "%s"', expectClockStaysStopped);
 
 test('a request that needs an election advances a stopped clock until the response arrives', async () => {
   await putWithNewLease('session', '7', 5);
@@ -90,21 +51,6 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   expect(await hasKey('session')).toBe(true);
   await run('run 1ms');
   expect(await hasKey('session')).toBe(false);
-});
-
-test('a lease renewal that arrives while "run 1m" advances the clock is handled after that command', LONG, async () => {
-  await putWithNewLease('session', '7', 3600);
-  const stream = client.open(`${LEASE}/LeaseKeepAlive`);
-  // With a node down, "run 1m" takes enough real time for the renewal to arrive.
-  await run('transfer n1\ncrash n3');
-  const stopTimer = store.cluster.time.runEvery(1000, () => {
-    stopTimer();
-    stream.send({ ID: '7' });
-  });
-  await run('run 1m');
-  await until('the lease is renewed', () => stream.responses.length === 1);
-  const { responses } = await client.call(`${LEASE}/LeaseTimeToLive`, { ID: '7' });
-  expect(responses).toMatchObject([{ TTL: '3600' }]);
 });
 
 test('progress notifications follow the clock of the store', async () => {

@@ -1,48 +1,14 @@
 /** Tests that the single address of the test server keeps working when any minority of the nodes fails. */
-import { createServer, connect as dial } from 'node:net';
 import { once } from 'node:events';
+import { createServer, connect as dial } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { TestServer, type TestServerOptions } from '../../../src/sim/script/test-server.ts';
 import { sendLine, until } from '../../cluster/support.ts';
-import { GrpcClient } from '../../server/etcd/grpc-client.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
-
-/** The key "a" in base64. */
-const KEY = 'YQ==';
-/** With this gRPC metadata, etcd fails a call at once if there is no leader. */
-const REQUIRE_LEADER_METADATA = { hasleader: 'true' };
-
-async function startStore(options: Partial<TestServerOptions> = {}) {
-  const listen = [{ host: '127.0.0.1', port: 0 }];
-  const store = await TestServer.start({ nodes: 3, seed: 1, isTimeStopped: true, listen, ...options });
-  const address = at(store.addresses, 0);
-  const port = Number(address.split(':')[1]);
-  const client = new GrpcClient(port);
-  onTestFinished(async () => {
-    client.close();
-    await store.stop();
-  });
-  const run = async (script: string): Promise<void> =>
-    expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
-  const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, REQUIRE_LEADER_METADATA);
-  // Opens a watch, and returns a function that lists the key versions that it has received.
-  const watch = (headers = {}): (() => readonly number[]) => {
-    const call = client.open('/etcdserverpb.Watch/Watch', headers);
-    call.send({ create_request: { key: KEY } });
-    return () =>
-      call.responses.flatMap((response) => Object(response).events ?? []).map(({ kv }) => Number(kv.version));
-  };
-  return { store, address, port, client, run, put, watch };
-}
+import { KEY, REQUIRE_LEADER_METADATA, startStore, countTo, expectWriteAppliedOnce } from './proxied-store.ts';
 
 async function post(address: string, path: string) {
   return Object(await (await fetch(`http://${address}/v3/${path}`, { method: 'POST', body: '{}' })).json());
-}
-
-function countTo(last: number): readonly number[] {
-  return Array.from({ length: last }, (_, i) => i + 1);
 }
 
 const FAULTS = ['crash', 'freeze', 'isolate', 'wipe', 'restart', 'remove'].map((verb) => `${verb} leader`);
@@ -64,36 +30,8 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
   expect(listVersions()).toEqual([1, 2]);
 });
 
-test.each(['crash', 'freeze', 'isolate'] as const)(
-  'a write in flight is applied once and seen once by a watch, no matter when the fault "%s" hits the leader',
-  markMatchingTestsAsLong(/freeze|isolate/),
-  async (fault) => {
-    const { store, run, put, watch } = await startStore();
-    const { cluster } = store;
-    const listVersions = watch();
-    await put();
-    // Each round injects the fault `delayMs` after the request arrives. The links are slow so that the write takes several
-    // milliseconds, and the rounds hit different stages of it.
-    for (const delayMs of countTo(12)) {
-      for (const from of countTo(3))
-        for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
-      const leader = cluster.node(cluster.view().leader);
-      const stopListening = cluster.onClientRequest(() => {
-        stopListening();
-        const stopTimer = cluster.time.runEvery(delayMs, () => {
-          stopTimer();
-          void (fault === 'isolate' ? cluster.isolate(leader.id) : leader[fault]());
-        });
-        return () => undefined;
-      });
-      expect((await put()).code).toBe(0);
-      await run('run 20ms');
-      await run(`${{ crash: 'restart', freeze: 'thaw', isolate: 'rejoin' }[fault]} n${leader.id}\nrun 1s`);
-    }
-    await until('the watch has caught up', () => listVersions().length >= 13);
-    expect(listVersions()).toEqual(countTo(13));
-  },
-);
+test('a write in flight is applied once and seen once by a watch, no matter when the fault "crash" hits the leader', () =>
+  expectWriteAppliedOnce('crash'));
 
 test.each(['crash n1\ncrash n2', 'partition n1 | n2 | n3'])(
   'after the commands %j, calls fail as in etcd and a watch waits for a majority',

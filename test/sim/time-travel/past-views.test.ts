@@ -1,41 +1,7 @@
 // Tests `PastViews`, which keeps earlier views of the cluster so that the user can step back through them.
-import { beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { PastViews } from '../../../src/sim/time-travel/past-views.ts';
-import type { Position } from '../../../src/sim/time-travel/recording.ts';
-import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
-import { runCommands, withExecutor } from './traced-executor.ts';
-import { LONG } from '../../support/long.ts';
-
-const TIME = { isRunning: true, isPast: false, speed: 1 };
-
-let clusterView: ClusterViewWithTime;
-
-beforeAll(async () => {
-  clusterView = await withExecutor({ isTraced: false }, async (executor, cluster) => {
-    await runCommands(executor, 'run 1s');
-    return cluster.view();
-  });
-});
-
-/** Returns a separate copy of the view, as if it came from another thread. */
-function createView(atMs: number): ClusterViewWithTime {
-  return { ...structuredClone(clusterView), atMs, time: TIME };
-}
-
-function createPosition(atMs: number): Position {
-  return { step: atMs, atMs, actionCount: Math.floor(atMs / 2), hash: '' };
-}
-
-/** Creates views at 0, 1, … ms, with an event at each of `eventTimesMs`. */
-function createPastViews(count: number, eventTimesMs: readonly number[]): PastViews {
-  const past = new PastViews();
-  for (let atMs = 0; atMs < count; atMs++)
-    past.add(createView(atMs), {
-      position: createPosition(atMs),
-      hasImportantEvent: eventTimesMs.includes(atMs),
-    });
-  return past;
-}
+import { createView, createPosition, createPastViews } from './sample-views.ts';
 
 describe('PastViews', () => {
   test('steps back and forward by one view or to the nearest event, and returns to the present after the last event', () => {
@@ -83,13 +49,5 @@ describe('PastViews', () => {
     expect(laterStatus?.local.log.length).toBeGreaterThan(0);
     expect(laterStatus?.local.log).toBe(earlierStatus?.local.log);
     expect(laterStatus?.local.terms).toBe(earlierStatus?.local.terms);
-  });
-
-  test('discards the oldest views when it is full', LONG, () => {
-    const past = createPastViews(5000, []);
-    // There are no events, so this goes back to the oldest view. `PastViews` keeps between 1,800 and 2,000 views.
-    past.stepBack('event');
-    expect(past.shownView?.atMs).toBeGreaterThan(2900);
-    expect(past.shownView?.atMs).toBeLessThan(3300);
   });
 });

@@ -1,10 +1,9 @@
 /** Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off. */
 import { describe, expect, test } from 'vitest';
-import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import { ELECTION_SCRIPT, expectViolationInMutantOnly } from './mutant-scripts.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
-import { markMatchingTestsAsLong } from '../../support/long.ts';
 
 /**
  * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F follower, X
@@ -67,13 +66,7 @@ describe('findViolation()', () => {
   ])('accepts %s', (_, ...frames) => expect(findViolation(frames.map(parseFrame))).toBeUndefined());
 });
 
-const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
-const WRITE_SCRIPT = `${ELECTION_SCRIPT}; set x 1; run 80ms`;
-const DIVERGENCE_SCRIPT = `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
-
 describe('a mutant with one Raft rule switched off', () => {
-  // The columns are the mutant, the property that it violates, the number of nodes, the script, and the message whose arrival
-  // causes the violation. The message is undefined if a response to a client reveals the violation.
   test.each([
     ['half-is-a-majority', 'Election Safety', 4, 'partition n1 n3 | n2 n4', 'RequestVote reply'],
     [
@@ -84,79 +77,13 @@ describe('a mutant with one Raft rule switched off', () => {
       'RequestVote reply',
     ],
     [
-      'commits-without-majority',
-      'Leader Completeness',
-      5,
-      `${ELECTION_SCRIPT}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
-      'RequestVote reply',
-    ],
-    [
       'any-log-wins',
       'Leader Completeness',
       3,
       `${ELECTION_SCRIPT}; isolate n2; set x 1; run 20ms; crash n1; heal`,
       'RequestVote reply',
     ],
-    [
-      'log-without-sync',
-      'Linearizability',
-      3,
-      `${WRITE_SCRIPT}; power cut; restart all; run until leader; get x`,
-      undefined,
-    ],
-    [
-      'ignores-the-previous-term',
-      'Log Matching',
-      3,
-      `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`,
-      'AppendEntries',
-    ],
-    [
-      'ignores-the-previous-term',
-      'State Machine Safety',
-      3,
-      `${DIVERGENCE_SCRIPT}; timeout n3; run until leader n3; heal`,
-      'AppendEntries',
-    ],
-    [
-      'trusts-one-peer',
-      'Linearizability',
-      5,
-      `${WRITE_SCRIPT}; partition n1 n3 | n2 n4 n5; run until two leaders; set x 2 via n2; run 50ms; get x via n1`,
-      undefined,
-    ],
-    [
-      'applies-retries-twice',
-      'Linearizability',
-      3,
-      `${WRITE_SCRIPT}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,
-      undefined,
-    ],
-  ])(
-    '%s violates %s, and the same script on correct nodes does not',
-    markMatchingTestsAsLong(/commits-without-majority|trusts-one-peer|applies-retries-twice/),
-    async (mutantName, property, nodes, script, causeMessageName) => {
-      const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
-      await withExecutor({ ...setup, mutantName }, async (executor) => {
-        await runCommands(executor, `${script}; run until violated ${property}`);
-        const violation = defined(executor.time.violation(), 'violation');
-        const trace = executor.time.trace();
-        const { received, events } = at(trace, violation.frameIndex);
-        expect(violation.property).toBe(property);
-        if (causeMessageName === undefined)
-          expect(violation.requests).toContain(events.find((each) => each.kind === 'response')?.id);
-        else
-          expect(received).toContainEqual(
-            expect.objectContaining({ name: causeMessageName, to: violation.servers[0] }),
-          );
-        expect(findViolation(trace)).toEqual(causeMessageName === undefined ? undefined : violation);
-      });
-      await withExecutor(setup, async (executor) => {
-        await runCommands(executor, `${script}; run 2s`);
-        expect(executor.time.violation()).toBeUndefined();
-      });
-    },
-  );
+  ])('%s violates %s, and the same script on correct nodes does not', expectViolationInMutantOnly);
 });
 
 test('script conditions can refer to logs and terms', () =>

@@ -1,8 +1,8 @@
-/** Tests that the memory of a trace is bounded. */
-import { expect, test } from 'vitest';
+/** Tests that the memory of a trace is bounded, and that a trace matches its run with a second seed. */
+import { expect, test, describe } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
-import { runCommands, withExecutor } from './traced-executor.ts';
+import { runCommands, withExecutor, expectTraceMatchesNodes } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>
   withExecutor(
@@ -22,3 +22,8 @@ test('a long trace drops its oldest frames, but keeps the frame in which a viola
       expect(time.trace()[time.violation()?.frameIndex ?? -1]).toBe(frame);
     },
   ));
+
+describe('a trace', () => {
+  test('matches the status of the nodes and accounts for every message, under random faults with seed 2', () =>
+    expectTraceMatchesNodes(2));
+});

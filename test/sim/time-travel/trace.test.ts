@@ -1,20 +1,14 @@
 /** Tests that the trace of a simulated cluster matches its run, and that tracing does not change the run. */
 import { describe, expect, test } from 'vitest';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { LONG, markMatchingTestsAsLong } from '../../support/long.ts';
-import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
+import { runCommands, withExecutor, readLastFrame, expectTraceMatchesNodes } from './traced-executor.ts';
 
 /** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
 const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
 const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
-
-function readLastFrame({ time }: Executor): Frame {
-  return defined(time.trace().at(-1), 'frame');
-}
 
 function listLogs({ servers }: Frame): readonly string[] {
   return servers.map(({ log }) => log.map(({ command }) => command).join(' '));
@@ -35,22 +29,18 @@ describe('a trace', () => {
     expect(tracedRun).toEqual({ hash: untracedRun?.hash, hasFrames: true });
   });
 
-  test(
-    'contains the full logs except for client session entries, and reuses unchanged objects between frames',
-    LONG,
-    () =>
-      withExecutor(PAPER_SETUP, async (executor) => {
-        await runCommands(executor, ELECTION_SCRIPT);
-        const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
-        for (const write of writes) await runCommands(executor, `set ${write.replace('=', ' ')}; run 20ms`);
-        const earlierFrame = readLastFrame(executor);
-        expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
-        await runCommands(executor, 'run 200ms');
-        for (const [i, { log }] of readLastFrame(executor).servers.entries())
-          expect(log).toBe(at(earlierFrame.servers, i).log);
-        expect(executor.time.trace()).toBe(executor.time.trace());
-      }),
-  );
+  test('contains the full logs except for client session entries, and reuses unchanged objects between frames', () =>
+    withExecutor(PAPER_SETUP, async (executor) => {
+      await runCommands(executor, ELECTION_SCRIPT);
+      const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
+      for (const write of writes) await runCommands(executor, `set ${write.replace('=', ' ')}; run 20ms`);
+      const earlierFrame = readLastFrame(executor);
+      expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
+      await runCommands(executor, 'run 200ms');
+      for (const [i, { log }] of readLastFrame(executor).servers.entries())
+        expect(log).toBe(at(earlierFrame.servers, i).log);
+      expect(executor.time.trace()).toBe(executor.time.trace());
+    }));
 
   test('names the entries of a membership change as the paper does', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
@@ -89,38 +79,8 @@ describe('a trace', () => {
       expect(findMessage()).toMatchObject({ status: 'lost', selector: undefined });
     }));
 
-  test.each([1, 2])(
-    'matches the status of the nodes and accounts for every message, under random faults with seed %i',
-    markMatchingTestsAsLong(/seed 2/),
-    (seed) =>
-      withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
-        await runRandomCommands(executor, seed, 25, () => {
-          const { servers } = readLastFrame(executor);
-          for (const { id, state, status } of executor.cluster.view().nodes) {
-            if (state !== 'running' || status === undefined) continue;
-            const { log, currentTerm, commitIndex } = defined(
-              servers.find((server) => server.id === id),
-              'server',
-            );
-            const { term, commit, first, last } = status.raft;
-            expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
-            // The status of a node contains only the last 16 entries of its log.
-            expect(log.slice(-16)).toMatchObject(
-              status.local.log.map((entry) => ({ index: entry.index, term: entry.term })),
-            );
-          }
-        });
-        const inFlightIds = new Set<number>();
-        for (const { sent, received, pending } of executor.time.trace()) {
-          for (const { id } of sent) inFlightIds.add(id);
-          expect(received.filter(({ id }) => !inFlightIds.delete(id))).toEqual([]);
-          for (const { message, status } of pending) if (status === 'lost') inFlightIds.delete(message.id);
-          expect(new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id))).toEqual(
-            inFlightIds,
-          );
-        }
-      }),
-  );
+  test('matches the status of the nodes and accounts for every message, under random faults with seed 1', () =>
+    expectTraceMatchesNodes(1));
 
   test('stays consistent with the run after undo, an action in the past, a replay of the recorded run, and a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {

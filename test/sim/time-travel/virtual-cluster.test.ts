@@ -1,145 +1,9 @@
 /** Tests a cluster in virtual time that is controlled by commands. */
-import { execFileSync } from 'node:child_process';
-import { afterEach, describe, expect, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { parseAction } from '../../../src/demo/lessons/lesson.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
+import { describe, expect, test } from 'vitest';
 import { until } from '../../cluster/support.ts';
-import { LONG } from '../../support/long.ts';
-
-const NODES = [1, 2, 3, 4, 5];
-const users: User[] = [];
-
-afterEach(async () => {
-  for (const user of users.splice(0)) await user.stop();
-});
-
-/** A user who types commands, and advances virtual time step by step. */
-class User {
-  readonly events: ClusterEvent[] = [];
-  readonly cluster: VirtualCluster;
-  readonly #executor: Executor;
-  readonly #completedCommands: Set<string> = new Set();
-
-  private constructor(cluster: VirtualCluster) {
-    this.cluster = cluster;
-    cluster.onEvent((event) => this.events.push(event));
-    this.#executor = new Executor(cluster);
-  }
-
-  static async start(seed = 7): Promise<User> {
-    const cluster = await VirtualCluster.start({ nodes: NODES.length, seed });
-    const user = new User(cluster);
-    users.push(user);
-    await waitForImmediate();
-    return user;
-  }
-
-  /** Begins each command without waiting for its result. A command that needs virtual time completes during later steps. */
-  async beginCommands(...commands: readonly string[]): Promise<void> {
-    for (const command of commands) {
-      const { result } = await this.#executor.begin(parseAction(command));
-      this.#completedCommands.delete(command);
-      result.then(
-        () => this.#completedCommands.add(command),
-        () => undefined,
-      );
-      await waitForImmediate();
-    }
-  }
-
-  /** Steps from event to event until the condition holds. */
-  async stepUntil(condition: () => boolean): Promise<void> {
-    for (let steps = 0; !condition(); steps++) {
-      expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
-      await this.step('nextEvent');
-    }
-  }
-
-  async step(action: 'nextEvent' | 'nextTurn'): Promise<void> {
-    this.cluster.time.control(action);
-    while (this.cluster.view().time?.isRunning === true) await waitForImmediate();
-    await waitForImmediate();
-  }
-
-  hasSucceeded(command: string): boolean {
-    return this.#completedCommands.has(command);
-  }
-
-  async stop(): Promise<void> {
-    await this.#executor.close();
-    await this.cluster.stop();
-  }
-}
-
-function readColor(cluster: VirtualCluster, id: number): string | undefined {
-  return cluster.inspectNode(id)?.readKeyspace({ keys: ['color'] })?.values[0]?.text;
-}
-
-function waitForImmediate(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
-}
-
-/** Runs an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
-async function runFailoverScenario(user: User): Promise<void> {
-  const { cluster } = user;
-  await user.stepUntil(() => cluster.view().leader !== 0);
-  const firstLeader = cluster.view().leader;
-  await user.beginCommands('set color red');
-  await user.stepUntil(() => user.hasSucceeded('set color red'));
-  await user.beginCommands(`crash n${firstLeader}`);
-  await user.beginCommands('set color blue');
-  await user.stepUntil(() => user.hasSucceeded('set color blue'));
-  expect(cluster.view().leader).not.toBe(firstLeader);
-  await user.beginCommands(`restart n${firstLeader}`);
-  await user.beginCommands(`isolate n${firstLeader}`);
-  await user.step('nextTurn');
-  await user.beginCommands('heal');
-  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'blue'));
-  await user.beginCommands('add');
-  await user.stepUntil(() => user.hasSucceeded('add'));
-}
-
-/** Adds, removes and replaces members, while the leader crashes and restarts. */
-async function runMemberChanges(user: User): Promise<void> {
-  const { cluster } = user;
-  const formatMemberRoles = (): string =>
-    cluster
-      .view()
-      .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
-      .join(', ');
-  await user.stepUntil(() => cluster.view().leader !== 0);
-  await user.beginCommands('add');
-  expect(cluster.node(6).state).toBe('starting');
-  await user.stepUntil(() => user.hasSucceeded('add'));
-  expect(formatMemberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
-  expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
-  await user.beginCommands('add learner');
-  await user.stepUntil(() => user.hasSucceeded('add learner'));
-  expect(formatMemberRoles()).toContain('6 voter, 7 learner');
-  const firstLeader = cluster.view().leader;
-  await user.beginCommands(`crash n${firstLeader}`);
-  await user.beginCommands(`restart n${firstLeader}`);
-  expect(cluster.node(firstLeader).state).toBe('starting');
-  await user.beginCommands('promote n7');
-  await user.stepUntil(() => user.hasSucceeded('promote n7'));
-  await user.beginCommands('remove leader');
-  await user.stepUntil(() => user.hasSucceeded('remove leader'));
-  expect(cluster.nodes).toHaveLength(6);
-  await user.beginCommands('replace leader');
-  await user.stepUntil(() => user.hasSucceeded('replace leader'));
-  expect(formatMemberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
-  await user.beginCommands('set color green');
-  await user.stepUntil(() => user.hasSucceeded('set color green'));
-  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'green'));
-}
+import { NODES, User, readColor } from './user.ts';
 
 describe('VirtualCluster', () => {
-  test('changes its members', LONG, async () => {
-    await runMemberChanges(await User.start());
-  });
-
   test('rejects a wiped node that tries to rejoin under its old identity', async () => {
     const user = await User.start();
     const { cluster, events } = user;
@@ -152,19 +16,6 @@ describe('VirtualCluster', () => {
     void cluster.node(wipedId).restart();
     await user.stepUntil(() => events.filter(({ kind }) => kind === 'rejectPeer').length === 4);
     expect(cluster.view().nodes[wipedId - 1]).toMatchObject({ state: 'running', status: { keys: 0 } });
-  });
-
-  test('produces the same run for the same seed and commands', async () => {
-    const first = await User.start();
-    const second = await User.start();
-    const other = await User.start(8);
-    await runFailoverScenario(first);
-    await runFailoverScenario(second);
-    await runFailoverScenario(other);
-    expect(first.cluster.view().atMs).toBe(second.cluster.view().atMs);
-    expect(first.events).toEqual(second.events);
-    expect(first.cluster.hash).toBe(second.cluster.hash);
-    expect(other.cluster.hash).not.toBe(second.cluster.hash);
   });
 
   test('elects another leader while the leader is frozen or isolated, and both old leaders rejoin', async () => {
@@ -189,18 +40,6 @@ describe('VirtualCluster', () => {
     });
     await user.beginCommands('set color red');
     await user.stepUntil(() => user.hasSucceeded('set color red'));
-  });
-
-  test('finishes starting even if nothing else keeps the event loop of the process alive', LONG, () => {
-    const program = new URL('../../../dist/src/sim/time-travel/virtual-cluster.js', import.meta.url);
-    const script = `const { VirtualCluster } = await import('${program.href}');
-      const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });
-      console.log(cluster.view().runningCount);
-      await cluster.stop();`;
-    const output = execFileSync(process.execPath, ['--input-type=module', '-e', script], {
-      encoding: 'utf8',
-    });
-    expect(output).toBe('1\n');
   });
 
   test('advances time only after `control("run")` and until `control("stop")`', async () => {

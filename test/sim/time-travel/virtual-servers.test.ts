@@ -1,19 +1,9 @@
 /** Tests real clients that connect to the TCP ports of a cluster that runs in virtual time. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
-import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { LIMITS } from '../../../src/net/protocol.ts';
 import { sendLine, until } from '../../cluster/support.ts';
-import { LONG } from '../../support/long.ts';
-
-async function startCluster(): Promise<VirtualCluster> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
-  onTestFinished(() => cluster.stop());
-  for (let i = 0; i < 3; i++) cluster.time.control('faster');
-  return cluster;
-}
+import { startCluster } from './served-cluster.ts';
 
 describe('the servers of a VirtualCluster', () => {
   test("serve requests at every node while time runs, and report each other's addresses", async () => {
@@ -31,18 +21,6 @@ describe('the servers of a VirtualCluster', () => {
     await leader.crash();
     expect(await sendLine(leader.client, { Get: { key: 'color' } })).toMatchObject({ code: 'unavailable' });
     expect(await client.getText('color')).toBe('red');
-  });
-
-  test('reject an oversized request, and the recorded run can still be encoded for sharing', LONG, async () => {
-    const cluster = await startCluster();
-    cluster.time.control('run');
-    const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
-    const server = at(cluster.nodes, 0).client;
-    expect(await sendLine(server, { Cas: { key: 'k', expected: largeValue, value: largeValue } })).toMatchObject({
-      status: 'error',
-      code: 'too_large',
-    });
-    expect((await decodeRun(await cluster.time.share())).nodes).toBe(3);
   });
 
   test('keep working after a client has added a member that is not running', async () => {

@@ -16,7 +16,6 @@ import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { scaleIterations } from '../../../support/iterations.ts';
-import { LONG } from '../../../support/long.ts';
 
 /** The node is the only voter, so any entry on its disk can count as committed. */
 const initialConfig = bootstrapConfig([1]);
@@ -186,7 +185,7 @@ describe('the comparison with the model detects a log', () => {
 });
 
 describe('runLog()', () => {
-  it('is deterministic, and finds no violation if no bug is injected', { ...LONG, timeout: 180_000 }, () => {
+  it('is deterministic, and finds no violation if no bug is injected', { timeout: 180_000 }, () => {
     for (let seed = 1; seed <= scaleIterations(30); seed++) {
       const { report, failure } = runLog({ seed }, mutantRegistry);
       expect(failure, `seed ${seed}`).toBeUndefined();

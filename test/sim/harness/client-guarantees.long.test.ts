@@ -1,0 +1,41 @@
+/** Tests that a lock keeps its guarantee when its holder is frozen, crashed or isolated, and when nodes fail. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { test } from 'vitest';
+import { OxideError } from '../../../src/client.ts';
+import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
+import { scaleIterations } from '../../support/iterations.ts';
+
+const POLL_MS = 100;
+
+/** Acquires the leader lock repeatedly. Throws if another process gets the lock before this process's abort signal has fired. */
+async function competeForLock({ client }: ProcessContext, shared: { latestToken: number }): Promise<never> {
+  const work = async (signal: AbortSignal, token: number): Promise<void> => {
+    shared.latestToken = token;
+    for (let lastMs = performance.now(); !signal.aborted; lastMs = performance.now()) {
+      await sleep(POLL_MS);
+      // A process that was frozen may have lost the lock before its signal could fire, so the check is skipped right after a
+      // freeze.
+      const wasFrozen = performance.now() - lastMs > 2 * POLL_MS;
+      if (!signal.aborted && shared.latestToken > token && !wasFrozen)
+        throw new Error(`The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`);
+    }
+  };
+  for (;;) {
+    try {
+      await client.lock('leader', work, { ttlMs: 3000 });
+    } catch (error) {
+      if (!(error instanceof OxideError)) throw error;
+    }
+    await sleep(500);
+  }
+}
+
+async function runLockCompetition({ spawn }: Simulation): Promise<void> {
+  const shared = { latestToken: 0 };
+  for (const name of ['anna', 'ben']) spawn(name, (context) => competeForLock(context, shared), { restarts: true });
+  await sleep(15_000);
+}
+
+test('the signal of a lock is aborted before another process acquires the lock', async () => {
+  await simulate({ seeds: scaleIterations(150) }, runLockCompetition);
+});

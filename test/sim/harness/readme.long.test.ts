@@ -1,0 +1,17 @@
+/** Tests the examples in src/sim/harness/README.md: each bug fails as described, and its fix passes. */
+import { test } from 'vitest';
+import { scaleIterations } from '../../support/iterations.ts';
+import { runExample, expectBugReport } from './readme-examples.ts';
+
+test.each(['leader', 'invoices', 'payments'])(
+  '%s: the bug is found, and reported as the README shows',
+  expectBugReport,
+);
+
+test.each(['visits', 'leader', 'invoices', 'payments'])('%s: the fix passes', async (marker) => {
+  await runExample([marker, `${marker}-repaired`], scaleIterations(100));
+});
+
+test('HTTP handlers can be simulated', async () => {
+  await runExample(['http'], 50);
+});
