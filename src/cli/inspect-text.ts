@@ -56,9 +56,9 @@ export function convertInspectionToJson(report: NodeReport, lockHolder: LockHold
 
 function formatOwner({ identity }: NodeReport): string {
   if (identity === undefined) return 'unknown';
-  const { nodeId, cluster, incarnation } = identity;
+  const { nodeId, cluster, dataDirectoryId } = identity;
   const clusterText = cluster === undefined ? '' : ` of cluster "${cluster}"`;
-  return `node ${nodeId}${clusterText}, incarnation ${incarnation}`;
+  return `node ${nodeId}${clusterText}, directory id ${dataDirectoryId}`;
 }
 
 function formatLog(log: LogReport | undefined, isRunning: boolean): readonly string[] {
@@ -96,7 +96,8 @@ function formatSnapshot({ name, bytes, format, index, term, versions }: Snapshot
 
 function formatTree(tree: TreeReport | undefined): readonly string[] {
   if (tree === undefined) return [];
-  const compactionText = tree.horizon === 0 ? '' : `, history before revision ${tree.horizon} may be compacted`;
+  const compactionText =
+    tree.compactedRevision === 0 ? '' : `, history before revision ${tree.compactedRevision} may be compacted`;
   const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${compactionText}`];
   if (tree.checkpoint !== undefined) {
     const { name, index, term, bytes } = tree.checkpoint;

@@ -1,6 +1,6 @@
 /** The replicated commands. An encoded command is the payload of a log entry (see command-codec.ts). */
 import type { Budget } from './budget.ts';
-import type { LeaseGrant, Operation, OperationResult } from './operation.ts';
+import type { Operation, OperationResult } from './operation.ts';
 
 /**
  * Makes a retried write take effect only once (thesis §6.3). The store remembers the response to every (id, seq) until the client
@@ -38,8 +38,3 @@ export type Result =
   | { readonly kind: 'sessionExpired'; readonly id: number }
   /** The command was not applied, because the client has already acknowledged its response. */
   | { readonly kind: 'sessionRejected'; readonly id: number; readonly reason: string };
-
-export interface LoggedLeaseGrant extends LeaseGrant {
-  /** Set in an entry from the time when low ids were reserved. That grant was rejected, so replay must reject it too. */
-  readonly isIdReserved?: true;
-}

@@ -1,7 +1,7 @@
 /**
  * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
- *   life.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
+ *   boot.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
  *
  * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
  * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the counter in its
@@ -23,7 +23,7 @@ const BOOT_IDS_MAX = 64;
  * not detected.
  */
 const COUNTER_INTERVAL_MS = 300_000;
-const FILE_NAME_PATTERN = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
+const FILE_NAME_PATTERN = /^boot\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
 /** The boot ids of one directory, which the caller has locked. */
 export class BootIds {
@@ -103,7 +103,7 @@ export class BootIds {
   }
 
   #getPath({ bootCount, progressCounter, runId }: BootId): string {
-    return `${this.#directory}/life.${bootCount}.${progressCounter}.${runId}`;
+    return `${this.#directory}/boot.${bootCount}.${progressCounter}.${runId}`;
   }
 }
 

@@ -3,14 +3,14 @@
  * After a restart, the log alone may not show the contradiction, and a node that had elected itself would again act as leader on
  * its own until a peer connects. So the node does not open the directory until an operator has decided whose data to keep.
  *
- * The alarm is the file `contradiction.json`, whose field `why` holds the reason.
+ * The alarm is the file `corruption-alarm.json`, which holds the reason.
  */
 import { CorruptionAlarmError } from '../lib/errors.ts';
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 
-const ALARM_FILE = 'contradiction.json';
+const ALARM_FILE = 'corruption-alarm.json';
 
 /**
  * Records the alarm durably.
@@ -18,13 +18,13 @@ const ALARM_FILE = 'contradiction.json';
  * @throws StorageError
  */
 export function writeCorruptionAlarm(fs: FileSystem, directory: string, reason: string): void {
-  writeChecksummedJson(fs, directory, ALARM_FILE, { why: reason });
+  writeChecksummedJson(fs, directory, ALARM_FILE, { reason });
 }
 
 /** Returns the reason of the recorded alarm, or undefined if there is none. */
 export function readCorruptionAlarm(fs: FileSystem, directory: string): string | undefined {
   const path = `${directory}/${ALARM_FILE}`;
-  return fs.exists(path) ? readChecksummedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
+  return fs.exists(path) ? readChecksummedJson(fs, path, expectFields({ reason: expectText() })).reason : undefined;
 }
 
 /** @throws CorruptionAlarmError if an alarm is recorded; the message names the remedy */

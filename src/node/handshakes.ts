@@ -134,13 +134,13 @@ export class Handshakes {
    */
   setConfig(config: Config, index: LogIndex, isCommitted: boolean, previousConfig: Config = config): void {
     const { id: self } = this.#options;
-    this.#ownAddedAtIndex = config.since.get(self) ?? previousConfig.since.get(self) ?? 0;
+    this.#ownAddedAtIndex = config.addedAtIndex.get(self) ?? previousConfig.addedAtIndex.get(self) ?? 0;
     this.#config = config;
     this.#configIndex = index;
     this.#isConfigCommitted = isCommitted;
     const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
-      const addedAtIndex = config.since.get(id) ?? 0;
+      const addedAtIndex = config.addedAtIndex.get(id) ?? 0;
       // A node that was removed and added again is a new member, and late messages from the old member must not count (see commit
       // cecb5de8 of openraft).
       if (this.#peers.get(id)?.addedAtIndex !== addedAtIndex) this.#resetPeer(id, addedAtIndex);

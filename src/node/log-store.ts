@@ -204,7 +204,7 @@ export class LogStore {
 
   /** @param lastIndex the highest log index in the record */
   #append(type: number, payload: readonly Uint8Array[], lastIndex: LogIndex = 0): void {
-    this.#wal.append(type, 0, payload);
+    this.#wal.append(type, payload);
     const { currentSegment } = this.#wal;
     this.#lastIndexBySegment.set(
       currentSegment,

@@ -1,9 +1,9 @@
 /**
- * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster
- * (`founders`). For each member, it also records the id of the member's data directory at first contact (`incarnation`), and the
- * member's newest boot id (`generation`, `age` and `run`).
+ * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
+ * each member, it also records the id of the member's data directory at first contact, and the member's newest boot id.
  *
- *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
+ *   {"format":4,"initialMembers":[1,2,3],"peers":[
+ *     {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
  */
 import type { BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -23,33 +23,19 @@ export interface DirectoryIdentity extends BootId {
   readonly dataDirectoryId: string;
 }
 
-/** A {@link DirectoryIdentity} with the keys that it has in `peers.json`. */
-interface StoredPeer {
-  readonly id: NodeId;
-  readonly since: LogIndex;
-  readonly incarnation: string;
-  /** {@link BootId.bootCount}: how often the member has started. */
-  readonly generation: number;
-  /** {@link BootId.progressCounter}, which the member increments periodically while it runs. */
-  readonly age: number;
-  /** {@link BootId.runId}: the random number that the member chose when it started. */
-  readonly run: number;
-}
-
 export const PEERS_FILE_VALIDATOR: Validator<{
-  /** The initial members. The property names here are the keys in `peers.json`. */
-  readonly founders: readonly NodeId[];
-  readonly peers: readonly StoredPeer[];
+  readonly initialMembers: readonly NodeId[];
+  readonly peers: readonly (DirectoryIdentity & { readonly id: NodeId })[];
 }> = expectFields({
-  founders: expectList(expectNatural(1)),
+  initialMembers: expectList(expectNatural(1)),
   peers: expectList(
     expectFields({
       id: expectNatural(1),
-      since: expectNatural(),
-      incarnation: expectText(),
-      generation: expectNatural(1),
-      age: expectNatural(),
-      run: expectNatural(),
+      addedAtIndex: expectNatural(),
+      dataDirectoryId: expectText(),
+      bootCount: expectNatural(1),
+      progressCounter: expectNatural(),
+      runId: expectNatural(),
     }),
     PEERS_MAX,
   ),
@@ -66,15 +52,15 @@ export class PeerStore {
    * Reads the file, or creates it.
    *
    * @param initialMembers is used only if the file is new
-   * @throws CorruptionError if the file is damaged, and StorageError if it has a newer version or cannot be written
+   * @throws CorruptionError if the file is damaged, and StorageError if it has another format or cannot be written
    */
   constructor(fs: FileSystem, directory: string, initialMembers: readonly NodeId[]) {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${FILE_NAME}`;
     const fileContents = fs.exists(path) ? readChecksummedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
-    this.initialMembers = fileContents?.founders ?? initialMembers.toSorted((a, b) => a - b);
-    this.#identities = new Map(fileContents?.peers.map((peer) => [peer.id, fromStoredPeer(peer)]));
+    this.initialMembers = fileContents?.initialMembers ?? initialMembers.toSorted((a, b) => a - b);
+    this.#identities = new Map(fileContents?.peers.map(({ id, ...identity }) => [id, identity]));
     if (fileContents === undefined) this.#write();
   }
 
@@ -121,23 +107,7 @@ export class PeerStore {
   }
 
   #write(): void {
-    const peers = [...this.#identities].map(([id, identity]) => toStoredPeer(id, identity));
-    writeChecksummedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.initialMembers, peers });
+    const peers = [...this.#identities].map(([id, identity]) => ({ id, ...identity }));
+    writeChecksummedJson(this.#fs, this.#directory, FILE_NAME, { initialMembers: this.initialMembers, peers });
   }
-}
-
-function fromStoredPeer({ since, incarnation, generation, age, run }: StoredPeer): DirectoryIdentity {
-  return { addedAtIndex: since, dataDirectoryId: incarnation, bootCount: generation, progressCounter: age, runId: run };
-}
-
-function toStoredPeer(id: NodeId, identity: DirectoryIdentity): StoredPeer {
-  const { addedAtIndex, dataDirectoryId, bootCount, progressCounter, runId } = identity;
-  return {
-    id,
-    since: addedAtIndex,
-    incarnation: dataDirectoryId,
-    generation: bootCount,
-    age: progressCounter,
-    run: runId,
-  };
 }

@@ -9,7 +9,6 @@ import {
   tryValidate,
   expectList,
   expectNatural,
-  allowMissing,
   expectPair,
   parseJson,
   expectFields,
@@ -31,9 +30,9 @@ export interface Config {
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
    * Maps each member to the index of the entry that added it. Initial members are omitted. If a node is removed and added again,
-   * the index distinguishes the new membership from the old one. The name `since` is part of the format on disk.
+   * the index distinguishes the new membership from the old one.
    */
-  readonly since: ReadonlyMap<NodeId, LogIndex>;
+  readonly addedAtIndex: ReadonlyMap<NodeId, LogIndex>;
 }
 
 /** A change that an operator requests. Several changes in one request take effect together. */
@@ -68,7 +67,7 @@ export type Quorums = readonly (readonly NodeId[])[];
 export function bootstrapConfig(voters: readonly NodeId[], addresses: ReadonlyMap<NodeId, string> = new Map()): Config {
   const noNodes: readonly NodeId[] = [];
   const config = { voters: sortIds(voters), outgoing: noNodes, learners: noNodes, promoting: noNodes };
-  return dropNonMembers({ ...config, addresses, since: new Map() });
+  return dropNonMembers({ ...config, addresses, addedAtIndex: new Map() });
 }
 
 /** Whether majorities of both the old and the new voters must agree. */
@@ -123,7 +122,7 @@ export function applyMemberChanges(
   const learners = new Set(config.learners);
   const promoting = new Set(config.promoting);
   const addresses = new Map(config.addresses);
-  const since = new Map(config.since);
+  const addedAtIndex = new Map(config.addedAtIndex);
   const changedNodes = new Set<NodeId>();
   if (changes.length === 0) return { ok: false, problem: 'empty_change', node: 0 };
   for (const change of changes) {
@@ -140,7 +139,7 @@ export function applyMemberChanges(
       learners.add(node);
       if (change.kind !== 'addLearner') promoting.add(node);
       addresses.set(node, change.address);
-      since.set(node, index);
+      addedAtIndex.set(node, index);
     } else if (change.kind === 'promote') {
       if (voters.has(node)) return { ok: false, problem: 'already_member', node };
       learners.delete(node);
@@ -161,7 +160,7 @@ export function applyMemberChanges(
     learners: sortIds(learners),
     promoting: sortIds(promoting),
     addresses,
-    since,
+    addedAtIndex,
   };
   return { ok: true, config: dropNonMembers(next) };
 }
@@ -171,13 +170,13 @@ export function leaveJointConfig(joint: Config): Config {
   return dropNonMembers({ ...joint, outgoing: [] });
 }
 
-/** Drops the `addresses` and `since` entries of nodes that are not members. */
+/** Drops the `addresses` and `addedAtIndex` entries of nodes that are not members. */
 function dropNonMembers(config: Config): Config {
   const members = listMembers(config);
   return {
     ...config,
     addresses: new Map([...config.addresses].filter(([id]) => members.includes(id))),
-    since: new Map([...config.since].filter(([id]) => members.includes(id))),
+    addedAtIndex: new Map([...config.addedAtIndex].filter(([id]) => members.includes(id))),
   };
 }
 
@@ -219,14 +218,11 @@ export const CONFIG_VALIDATOR: Validator<Config> = mapValidator(
     outgoing: SORTED_IDS_VALIDATOR,
     learners: SORTED_IDS_VALIDATOR,
     promoting: SORTED_IDS_VALIDATOR,
-    // Configurations written by older versions, which supported witness members, may have this field (see
-    // cluster/witness-check.ts). It is accepted and ignored.
-    witnesses: allowMissing(SORTED_IDS_VALIDATOR),
     addresses: expectNodeMap(expectText(ADDRESS_PATTERN)),
-    since: expectNodeMap(expectNatural(1)),
+    addedAtIndex: expectNodeMap(expectNatural(1)),
   }),
-  ({ voters, outgoing, learners, promoting, addresses, since }) => {
-    const config = { voters, outgoing, learners, promoting, addresses, since };
+  (config) => {
+    const { voters, learners, promoting } = config;
     const members = listMembers(config);
     const isValid =
       (voters.length > 0 || members.length === 0) &&
@@ -238,7 +234,7 @@ export const CONFIG_VALIDATOR: Validator<Config> = mapValidator(
 
 /** Converts a configuration to plain data for JSON, which {@link CONFIG_VALIDATOR} reads. */
 export function toPlainConfig(config: Config): unknown {
-  return { ...config, addresses: [...config.addresses], since: [...config.since] };
+  return { ...config, addresses: [...config.addresses], addedAtIndex: [...config.addedAtIndex] };
 }
 
 function sortIds(ids: Iterable<NodeId>): readonly NodeId[] {

@@ -2,17 +2,17 @@
  * Reads and atomically writes small JSON files that are protected by a checksum. Such a file has one line. Its last field, called
  * the trailer, is the CRC-32 of all bytes before that field:
  *
- * `{"format":3,…,"crc32":"1a2b3c4d"}`
+ * `{"format":4,…,"crc32":"1a2b3c4d"}`
  */
 import { toLatin1, decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
-import { describeNewerFormat, readFile, replaceFile } from './files.ts';
+import { OlderFormatError, describeNewerFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { formatHex32 } from './wal/record.ts';
 
-export const JSON_FILE_FORMAT = 3;
+export const JSON_FILE_FORMAT = 4;
 const TRAILER_PATTERN = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
 const TRAILER_LENGTH = ',"crc32":"00000000"}\n'.length;
 
@@ -31,7 +31,7 @@ export function writeChecksummedJson(
 /**
  * Reads a file that {@link writeChecksummedJson} wrote, and validates its fields.
  *
- * @throws CorruptionError if the file is damaged, StorageError if it has a newer format
+ * @throws CorruptionError if the file is damaged, StorageError if it has another format
  */
 export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: Validator<T>): T {
   const bytes = readFile(fs, path);
@@ -50,6 +50,8 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
   const { format, crc32: _, ...fields } = parsedObject;
   if (typeof format === 'number' && format > JSON_FILE_FORMAT)
     throw new StorageError(`Cannot read "${path}": ${describeNewerFormat(format, JSON_FILE_FORMAT)}`);
+  if (typeof format === 'number' && format < JSON_FILE_FORMAT)
+    throw new OlderFormatError(path, format, JSON_FILE_FORMAT);
   if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT)
     throw createCorruptionError(path, 'it does not end with its checksum');
   try {

@@ -1,8 +1,7 @@
 /**
  * The data directory of a node: its identity and its files.
  *
- *   node.json     {"format","cluster","nodeId","incarnation","crc32"}: written once, never changed;
- *                 without "engine":"lsm", the engine is `memory`
+ *   node.json     {"format","cluster","nodeId","dataDirectoryId","engine","crc32"}: written once, never changed
  *   LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *                 cluster/directory-lock.ts
  *   wal/          the write-ahead log: wal.ts
@@ -10,7 +9,7 @@
  *   lsm/          the engine `lsm`: lsm/lsm-store.ts
  */
 import { StorageError, getErrorCode } from '../lib/errors.ts';
-import { expectBoolean, expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
+import { expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
 import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from './checksummed-json.ts';
@@ -19,7 +18,7 @@ import type { EngineKind } from './version-engine.ts';
 /** The node that a data directory belongs to. */
 export interface NodeIdentity {
   /** The name of the cluster. It is undefined if no name was given when the directory was created. */
-  readonly cluster: string | undefined;
+  readonly cluster?: string | undefined;
   readonly nodeId: number;
   /** A random id of the directory. A node that restarts with an empty directory has lost its votes and log, and gets a new id. */
   readonly dataDirectoryId: string;
@@ -45,11 +44,8 @@ const IDENTITY_NAME = 'node.json';
 const IDENTITY_VALIDATOR = expectFields({
   cluster: allowMissing(expectText()),
   nodeId: expectNatural(1),
-  incarnation: expectText(),
-  // Earlier versions supported witnesses, which vote but store no data. This field is read only in order to reject their
-  // directories.
-  witness: allowMissing(expectBoolean),
-  engine: allowMissing(expectEnum('memory', 'lsm')),
+  dataDirectoryId: expectText(),
+  engine: expectEnum('memory', 'lsm'),
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
@@ -69,7 +65,7 @@ export interface DataDirectory extends NodeIdentity {
  * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An existing
  * `node.json` is never overwritten.
  *
- * @throws StorageError if the directory belongs to another node or cluster, has a newer format, or has other files but no
+ * @throws StorageError if the directory belongs to another node or cluster, has another format, or has other files but no
  * `node.json`
  * @throws CorruptionError if `node.json` is damaged
  */
@@ -91,31 +87,19 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
  * Reads the identity of the directory at `path`, or returns undefined if it has no `node.json`. Takes no lock and changes
  * nothing.
  *
- * Throws `CorruptionError` if the file is damaged, and {@link StorageError} if it has a newer format or belongs to a witness.
+ * Throws `CorruptionError` if the file is damaged, and {@link StorageError} if it has another format.
  */
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
-  if (!fs.exists(file)) return undefined;
-  const fields = readChecksummedJson(fs, file, IDENTITY_VALIDATOR);
-  if (fields.witness === true)
-    throw new StorageError(
-      `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${fields.nodeId} from the cluster with the version that wrote it, and delete the directory`,
-    );
-  const { cluster, nodeId, incarnation: dataDirectoryId, engine = 'memory' } = fields;
-  return { cluster, nodeId, dataDirectoryId, engine };
+  return fs.exists(file) ? readChecksummedJson(fs, file, IDENTITY_VALIDATOR) : undefined;
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory' } = options;
-  const dataDirectoryId = options.createDirectoryId();
+  const identity = { cluster, nodeId, dataDirectoryId: options.createDirectoryId(), engine };
   syncAncestors(fs, path);
-  writeChecksummedJson(fs, path, IDENTITY_NAME, {
-    cluster,
-    nodeId,
-    incarnation: dataDirectoryId,
-    ...(engine === 'memory' ? {} : { engine }),
-  });
-  return { cluster, nodeId, dataDirectoryId, engine };
+  writeChecksummedJson(fs, path, IDENTITY_NAME, identity);
+  return identity;
 }
 
 function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): void {

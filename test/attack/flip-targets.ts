@@ -8,6 +8,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
+import { RECORD_HEADER_BYTES } from '../../src/storage/wal/record.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import type { FlipTarget } from './flip-attack.ts';
 import { captureImage } from './images.ts';
@@ -40,14 +41,14 @@ function createLogTarget(hasNextSegment: boolean): FlipTarget {
   const appendRecord = (bytes: number): void => {
     const text = `${texts.length}`.padEnd(bytes, 'r');
     texts.push(text);
-    wal.append(1, 0, [encodeUtf8(text)]);
+    wal.append(1, [encodeUtf8(text)]);
   };
   while (wal.bytes < FILE_BYTES - 300) {
     appendRecord(10 + ((texts.length * 37) % 150));
     wal.sync();
   }
   appendRecord(40);
-  appendRecord(FILE_BYTES - wal.bytes - 15);
+  appendRecord(FILE_BYTES - wal.bytes - RECORD_HEADER_BYTES);
   if (hasNextSegment) {
     wal.roll();
     appendRecord(20);
@@ -141,7 +142,7 @@ function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
     path: DIRECTORY,
     cluster,
     nodeId: 1,
-    createDirectoryId: () => 'incarnation',
+    createDirectoryId: () => 'directory-1',
   });
 }
 
@@ -171,7 +172,7 @@ function createPeersTarget(): FlipTarget {
   for (const id of ids)
     peerStore.record(id, {
       addedAtIndex: id > 3 ? id : 0,
-      dataDirectoryId: `incarnation ${id}`.padEnd(20, '.'),
+      dataDirectoryId: `directory ${id}`.padEnd(20, '.'),
       bootCount: id,
       progressCounter: 0,
       runId: 7,

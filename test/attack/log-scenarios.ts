@@ -54,7 +54,7 @@ class LogDriver {
   append(text: string): void {
     this.#records = [...this.#records, { segment: this.#wal.currentSegment, text }];
     this.#addCandidate();
-    this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [encodeUtf8(text)]));
+    this.#oracle.runWithRetries(() => this.#wal.append(1, [encodeUtf8(text)]));
   }
 
   sync(): void {
@@ -109,10 +109,10 @@ function writeSegments(fs: CrashFileSystem, count: number): void {
   makeDirectory(fs);
   const { wal } = open(fs);
   for (let i = 1; i < count; i++) {
-    wal.append(1, 0, [encodeUtf8(`${i}`)]);
+    wal.append(1, [encodeUtf8(`${i}`)]);
     wal.roll();
   }
-  wal.append(1, 0, [encodeUtf8(`${count}`)]);
+  wal.append(1, [encodeUtf8(`${count}`)]);
   wal.close();
 }
 

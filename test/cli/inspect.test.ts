@@ -35,18 +35,18 @@ describe('oxide-kv inspect', () => {
       code: 0,
       out: [
         `Data directory ${path}`,
-        '  owner       node 1 of cluster "test", incarnation directory1',
-        '  format      3, engine memory',
+        '  owner       node 1 of cluster "test", directory id directory1',
+        '  format      4, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
-        '  log         entries 1 to 10, terms 1 to 2, 2 segments, 657 B',
-        '    wal/000001.wal  408 B, 2 records',
+        '  log         entries 1 to 10, terms 1 to 2, 2 segments, 656 B',
+        '    wal/000001.wal  411 B, 2 records',
         '      7 entries, 1 to 6, terms 1 to 2',
-        '    wal/000002.wal  249 B, 2 records',
+        '    wal/000002.wal  245 B, 2 records',
         '      4 entries, 7 to 10, term 2',
-        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 461 B, format 2',
-        '  Valid: 5 files, 1.3 KiB, every byte read',
+        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 468 B, format 3',
+        '  Valid: 5 files, 1.4 KiB, every byte read',
         '',
       ].join('\n'),
       err: '',
@@ -142,7 +142,7 @@ describe('oxide-kv inspect', () => {
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
       const { err } = await inspect([createDirectory('bar'), '--verify'], true);
-      expect(err).toMatch(/\r▓+░+ +\d+% {2}408 B of 1\.1 KiB {2}wal\/000001\.wal/);
+      expect(err).toMatch(/\r▓+░+ +\d+% {2}411 B of 1\.1 KiB {2}wal\/000001\.wal/);
       expect(err.endsWith('\r\u001b[K')).toBe(true);
     } finally {
       clock.mockRestore();

@@ -63,7 +63,7 @@ describe('DirectoryLock.take()', () => {
 });
 
 function isOutOfResources(cluster: Cluster, id: number): boolean {
-  return cluster.view().nodes.some((node) => node.id === id && node.status?.storage === 'short');
+  return cluster.view().nodes.some((node) => node.id === id && node.status?.storage === 'exhausted');
 }
 
 describe('a cluster in one process', () => {

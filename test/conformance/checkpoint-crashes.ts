@@ -260,7 +260,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
 
   const beginCheckpoint = (): void => {
     index += 1;
-    const newest = { meta: { index, term: 1, horizon: compactedRevision }, state: [`at ${writer.revision}`] };
+    const newest = { meta: { index, term: 1, compactedRevision }, state: [`at ${writer.revision}`] };
     const nextState = {
       contents: { newest, readResults: collectResults(store.engine, compactedRevision) },
       compactedRevision,

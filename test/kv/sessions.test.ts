@@ -141,7 +141,7 @@ describe('a session', () => {
     expect(putInSession(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(createPutResponse(5, 5));
     const lines = [...machine.formatStateLines()];
     expect(lines.at(-1)).toMatch(
-      `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"answers":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
+      `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"responses":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
     );
   });
 

@@ -203,7 +203,7 @@ describe('StateMachine', () => {
         );
       for (let offset = 0; offset < line.length; offset++) {
         const changedLine = `${line.slice(0, offset)}~${line.slice(offset + 1)}`;
-        const acceptsAnyCharacter = /"(?:keyList|hash)"/.test(line);
+        const acceptsAnyCharacter = /"(?:keys|hash)"/.test(line);
         if (!acceptsAnyCharacter) expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
       }
     }

@@ -7,7 +7,6 @@ import { makeEntry } from '../../src/raft/entry.ts';
 
 /** The first byte of a frame of envelopes. */
 const ENVELOPES_TAG = 0x21;
-const SHARD = 0;
 const NO_BYTES = new Uint8Array(0);
 const ENTRY = makeEntry({ term: 4, index: 11, kind: 'noop', payload: NO_BYTES });
 const TAIL = encodeUtf8('tail');
@@ -20,7 +19,7 @@ function encodeRawFrame(...fields: readonly RawField[]): Uint8Array {
   const writer = new BinaryWriter();
   writer.byte(ENVELOPES_TAG);
   writer.count(1);
-  for (const field of [SHARD, ...fields]) {
+  for (const field of fields) {
     if (typeof field === 'number') writer.natural(field);
     else if (typeof field === 'string') writer.text(field);
     else if (field instanceof Uint8Array) writer.bytes(field);
@@ -79,7 +78,7 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
-  // A frame is its tag, the number of envelopes in four bytes, and the envelopes, each preceded by its shard number. The bytes 8,
+  // A frame is its tag, the number of envelopes in four bytes, and the envelopes. The bytes 8,
   // 5, 3, 3 are a valid `snapshotEnd` envelope.
   it.each<[string, readonly number[], string]>([
     ['an empty frame', [], 'an unterminated number'],
@@ -91,20 +90,19 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
       [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff],
       'too many items (4294967295)',
     ],
-    ['an envelope for a shard other than 0', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3], '1 is out of range'],
-    ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3], 'shortest form'],
+    ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 8, 0x85, 0, 3, 3], 'shortest form'],
     [
       'a varint with too many continuation bytes',
-      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
+      [ENVELOPES_TAG, 1, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
       'an unterminated number',
     ],
     [
       'an unsafe integer',
-      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3],
+      [ENVELOPES_TAG, 1, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3],
       '9007199254740992 is out of range',
     ],
   ])('rejects %s', (_, raw, reason) => {
-    expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
     expect(() => ENVELOPES_CODEC.decode(Uint8Array.from(raw))).toThrow(reason);
   });

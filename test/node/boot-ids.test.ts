@@ -24,8 +24,8 @@ describe('BootIds', () => {
       expect(new BootIds(fs, 'data', runId).all.at(-1)).toMatchObject({ progressCounter: 0, runId });
       fs = fs.crash(new Random(runId), 'loseAll');
     }
-    // A boot id is stored as the name of a file: life.BOOT_COUNT.PROGRESS_COUNTER.RUN_ID.
-    expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
+    // A boot id is stored as the name of a file: boot.BOOT_COUNT.PROGRESS_COUNTER.RUN_ID.
+    expect(fs.list('data')).toEqual(['boot.1.0.30', 'boot.2.0.20', 'boot.3.0.10']);
     expect(readBootIds(fs, 'data').map(({ bootCount }) => bootCount)).toEqual([1, 2, 3]);
   });
 

@@ -56,10 +56,8 @@ describe.each(['memory', 'lsm'] as const)('a node with the %s engine', (engine) 
     solo.runTurns(PAST_NEXT_CHECK_MS);
     expect(compactionReplies).toEqual([]);
     expect(extractValue(sendRequest(solo, GET_REQUEST))).toBe('1');
-    // The status document reports `short` when a resource other than disk space is missing.
-    const resourceUnavailable = 'short';
     expect(solo.node.status()).toMatchObject({
-      storage: resourceUnavailable,
+      storage: 'exhausted',
       problems: [expect.stringContaining('its data directory was deleted or replaced')],
     });
     fs.rename('aside', 'data');

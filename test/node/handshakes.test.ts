@@ -335,7 +335,7 @@ describe('Handshakes', () => {
     expect(handshakes.isAccepted(2)).toBe(false);
   });
 
-  test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":3,"founders":[],"peers":[]}'])(
+  test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":4,"initialMembers":[],"peers":[]}'])(
     'rejects a damaged peers.json: %j',
     (text) => {
       const fs = createDurableDisk();
@@ -347,19 +347,18 @@ describe('Handshakes', () => {
     },
   );
 
-  // In peers.json, `founders` are the initial members, and `since` is the log index at which a peer was added.
-  const peerRecord = { id: 2, since: 0, incarnation: 'x', generation: 1, age: 0, run: 0 };
+  const peerRecord = { id: 2, addedAtIndex: 0, dataDirectoryId: 'x', bootCount: 1, progressCounter: 0, runId: 0 };
   test.each([
-    { founders: [0], peers: [] },
-    { founders: ['1'], peers: [] },
-    { founders: [1] },
-    { founders: [1], peers: {} },
-    { founders: [1], peers: [null] },
-    { founders: [1], peers: [{ ...peerRecord, id: 0 }] },
-    { founders: [1], peers: [{ ...peerRecord, since: -1 }] },
-    { founders: [1], peers: [{ ...peerRecord, incarnation: 7 }] },
-    { founders: [1], peers: [{ ...peerRecord, generation: 0 }] },
-    { founders: [1], peers: [{ ...peerRecord, run: undefined }] },
+    { initialMembers: [0], peers: [] },
+    { initialMembers: ['1'], peers: [] },
+    { initialMembers: [1] },
+    { initialMembers: [1], peers: {} },
+    { initialMembers: [1], peers: [null] },
+    { initialMembers: [1], peers: [{ ...peerRecord, id: 0 }] },
+    { initialMembers: [1], peers: [{ ...peerRecord, addedAtIndex: -1 }] },
+    { initialMembers: [1], peers: [{ ...peerRecord, dataDirectoryId: 7 }] },
+    { initialMembers: [1], peers: [{ ...peerRecord, bootCount: 0 }] },
+    { initialMembers: [1], peers: [{ ...peerRecord, runId: undefined }] },
   ])('rejects a peers.json with invalid fields: %j', (fields) => {
     const fs = createDurableDisk();
     writeChecksummedJson(fs, 'data', 'peers.json', fields);

@@ -179,8 +179,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
       message: expect.stringContaining('ulimit -n'),
     });
     expect(network.submitAndWait(1, GET).kind).toBe('read');
-    // The state `short` means that a resource other than disk space is exhausted.
-    expect(runningNode.status().storage).toBe('short');
+    expect(runningNode.status().storage).toBe('exhausted');
     const diskEvents = network
       .host(1)
       .takeEvents()

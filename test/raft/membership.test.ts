@@ -32,13 +32,13 @@ describe('applyMemberChanges()', () => {
   it('records the log index at which a member was added, so that a re-added member differs from the removed one', () => {
     const added = applyMemberChanges(threeVoters, [{ kind: 'add', node: 4, address: 'four' }], 10);
     if (!added.ok) throw new Error(added.problem);
-    expect([...added.config.since]).toEqual([[4, 10]]);
+    expect([...added.config.addedAtIndex]).toEqual([[4, 10]]);
     const removed = applyMemberChanges(added.config, [{ kind: 'remove', node: 4 }], 20);
     if (!removed.ok) throw new Error(removed.problem);
-    expect([...removed.config.since]).toEqual([]);
+    expect([...removed.config.addedAtIndex]).toEqual([]);
     const addedAgain = applyMemberChanges(removed.config, [{ kind: 'add', node: 4, address: 'four' }], 30);
     if (!addedAgain.ok) throw new Error(addedAgain.problem);
-    expect([...addedAgain.config.since]).toEqual([[4, 30]]);
+    expect([...addedAgain.config.addedAtIndex]).toEqual([[4, 30]]);
     expect(decodeConfig(encodeConfig(addedAgain.config))).toEqual(addedAgain.config);
   });
 

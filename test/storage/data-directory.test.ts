@@ -47,7 +47,7 @@ describe('DataDirectory', () => {
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
-      '{"format":3,"cluster":"demo","nodeId":1,"incarnation":"first","crc32":"58db6765"}\n',
+      '{"format":4,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"9aa94ca6"}\n',
     );
   });
 
@@ -111,24 +111,28 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      ['{"format":4,"anything":true}', StorageError, /has format 4, but this program supports only formats up to 3/],
-      ['{"format":3,"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
+      ['{"format":5,"anything":true}', StorageError, /has format 5, but this program supports only formats up to 4/],
+      ['{"format":4,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
-      ['{"format":3,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
+      ['{"format":4,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [
-        formatChecksummedJson({ cluster: 'demo', nodeId: '1', incarnation: 'x' }),
+        formatChecksummedJson({ cluster: 'demo', nodeId: '1', dataDirectoryId: 'x' }),
         CorruptionError,
         /nodeId is "1", expected/,
       ],
       [
-        formatChecksummedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }),
+        formatChecksummedJson({ cluster: 7, nodeId: 1, dataDirectoryId: 'x' }),
         CorruptionError,
         /cluster is 7, expected text/,
       ],
-      [formatChecksummedJson({ cluster: 'demo', nodeId: 1 }), CorruptionError, /incarnation is missing, expected text/],
-      ['{"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
+      [
+        formatChecksummedJson({ cluster: 'demo', nodeId: 1 }),
+        CorruptionError,
+        /dataDirectoryId is missing, expected text/,
+      ],
+      ['{"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
       ['\xff', CorruptionError, /it is not UTF-8 text$/],
     ];
     for (const [text, errorClass, message] of cases) {

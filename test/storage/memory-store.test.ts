@@ -48,7 +48,7 @@ describe('MemoryStore', () => {
         .split('\n')
         .slice(0, -2),
     ).toEqual([
-      '{"format":2,"stateLines":1,"index":3,"term":1,"config":[1]}',
+      '{"format":3,"stateLines":1,"index":3,"term":1,"config":[1]}',
       '{"sessions":0}',
       '{"key":"color","value":"green \\"é\\"","revision":2,"sub":0,"created":1,"version":2}',
       '{"key":"color","value":"blue","revision":1,"sub":0,"created":1,"version":1,"lease":"-17"}',

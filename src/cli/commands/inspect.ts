@@ -1,7 +1,9 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
+import { rejectOlderDirectory } from '../../cluster/cluster-metadata.ts';
 import { type LockHolder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
+import { NodeFileSystem } from '../../storage/fs.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import type { NodeReport } from '../offline/report.ts';
 import { openKeyValues } from '../offline/key-values.ts';
@@ -27,7 +29,7 @@ export const command: CliCommand = {
     'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
     'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
     'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
-    'Exit codes: 0 valid, 1 damaged or in a newer format, 2 not a data directory.',
+    'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
   ],
   options: {
     '--verify': 'Read every byte',
@@ -54,6 +56,7 @@ export const command: CliCommand = {
         exitCode: EXIT_NOT_DATA_DIRECTORY,
       });
     }
+    rejectOlderDirectory(new NodeFileSystem(), path);
     if (args.has('keys')) return printKeys(paths, args, context);
     const inspections: Inspection[] = [];
     for (const each of paths) inspections.push(await inspectAndPrint(each, args, context));

@@ -238,12 +238,10 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
   return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }
 
-/** The `storage` value of a node that has run out of a resource other than disk space, such as file descriptors. */
-const RESOURCE_EXHAUSTED = 'short';
 /** Labels for the `storage` field of a status. */
 const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['full', 'full'],
-  [RESOURCE_EXHAUSTED, 'cannot write'],
+  ['exhausted', 'cannot write'],
 ]);
 
 function formatState(node: EndpointStatus): string {

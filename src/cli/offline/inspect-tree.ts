@@ -48,7 +48,7 @@ export function* inspectTree(
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
   const manifest = formatManifestName(foundManifest.number);
   return {
-    report: { manifest, horizon: state.compactedRevision, checkpoint, levels: describeLevels(state) },
+    report: { manifest, compactedRevision: state.compactedRevision, checkpoint, levels: describeLevels(state) },
     config,
     leftovers: listLeftovers(fs, root, { state, manifest, findings }),
   };

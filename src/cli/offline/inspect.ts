@@ -55,8 +55,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
   const identity = findings.tryRead('node.json', () => readIdentity(fs, path));
-  // An unreadable `node.json` may belong to a newer format or to a witness node, which this version does not support. Findings in
-  // the log are then ignored, because unknown records would look like damage.
+  // An unreadable `node.json` may belong to another format. Findings in the log are then ignored, because unknown records
+  // would look like damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
@@ -64,9 +64,13 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
     findings.add('damage.json', 'damaged', `the node will move the damaged data aside when it next starts: ${damage}`);
-  const corruptionAlarm = findings.tryRead('contradiction.json', () => readCorruptionAlarm(fs, path));
+  const corruptionAlarm = findings.tryRead('corruption-alarm.json', () => readCorruptionAlarm(fs, path));
   if (corruptionAlarm !== undefined)
-    findings.add('contradiction.json', 'damaged', `the node refuses to start with this directory: ${corruptionAlarm}`);
+    findings.add(
+      'corruption-alarm.json',
+      'damaged',
+      `the node refuses to start with this directory: ${corruptionAlarm}`,
+    );
   const log = yield* inspectLog(fs, path, isUnsupported ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
@@ -76,14 +80,9 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   return {
     path,
     format: identity === undefined ? undefined : JSON_FILE_FORMAT,
-    identity: identity && {
-      cluster: identity.cluster,
-      nodeId: identity.nodeId,
-      incarnation: identity.dataDirectoryId,
-      engine: identity.engine,
-    },
+    identity,
     engine: identity?.engine,
-    initialMembers: peers?.founders,
+    initialMembers: peers?.initialMembers,
     members: findMembers(log, getCheckpointConfig(tree, snapshots)),
     log: log.report,
     snapshots: snapshots.reports,

@@ -1,4 +1,5 @@
 /** Defines the report on a data directory. It is plain data, which is printed as text or as JSON. */
+import type { NodeIdentity } from '../../storage/data-directory.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 
 /** A problem that prevents a node from starting, or that would cause data loss. */
@@ -63,7 +64,7 @@ export interface LevelReport {
 export interface TreeReport {
   readonly manifest: string;
   /** The compact revision (as in etcd): the history before this revision may have been discarded. */
-  readonly horizon: number;
+  readonly compactedRevision: number;
   readonly checkpoint: SnapshotReport | undefined;
   /** The levels that have tables. */
   readonly levels: readonly LevelReport[];
@@ -80,15 +81,7 @@ export interface NodeReport {
   readonly path: string;
   /** The format of `node.json`, or undefined if that file cannot be read. */
   readonly format: number | undefined;
-  readonly identity:
-    | {
-        readonly cluster: string | undefined;
-        readonly nodeId: number;
-        /** The id of the data directory. */
-        readonly incarnation: string;
-        readonly engine: EngineKind;
-      }
-    | undefined;
+  readonly identity: NodeIdentity | undefined;
   /** The engine is undefined if `node.json` cannot be read. */
   readonly engine: EngineKind | undefined;
   readonly initialMembers: readonly number[] | undefined;

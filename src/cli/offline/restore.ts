@@ -210,7 +210,9 @@ class RestoredStateBuilder {
     const { leases } = this.#backup;
     const counters = { keyCount: this.#keyCount, liveBytes: this.#liveBytes, historyBytes: 0, hash: this.hash.toHex() };
     // The store counts as compacted up to its first revision, because a backup contains no history.
-    const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
+    const lines = [
+      formatCountersLine({ revision, compactedRevision: revision, isCompactedAtZero: false, ...counters }),
+    ];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
       const { remainingTtlMs: expiresAtMs, grantedTtlSeconds } = leases.get(id) ?? {

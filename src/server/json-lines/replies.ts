@@ -19,7 +19,7 @@ export function encodeReply(reply: Reply): string {
     case 'leader':
       return `{"status":"ok","leader":${reply.leader}}`;
     case 'status':
-      return JSON.stringify({ status: 'ok', data: toJsonLinesStatus(reply.status) });
+      return JSON.stringify({ status: 'ok', data: toStatusDocument(reply.status) });
     case 'error':
       return reply.code === 'not_leader'
         ? JSON.stringify({ error: reply.message, code: reply.code, leader: reply.leader ?? null })
@@ -73,17 +73,6 @@ export function toStatusDocument({ raft, ...status }: NodeStatus): Readonly<Reco
 function convertToSnakeCase(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(convertToSnakeCase);
   return typeof value === 'object' && value !== null ? convertFieldsToSnakeCase(value) : (value ?? null);
-}
-
-/** Builds the status document of the JSON-lines protocol, in which the role of a member is called `standing`. */
-function toJsonLinesStatus(status: NodeStatus): object {
-  const members = status.members.map(({ id, role, address, client }) => ({
-    id,
-    standing: role,
-    address,
-    client,
-  }));
-  return { ...toStatusDocument(status), members };
 }
 
 function convertFieldsToSnakeCase(object: object): Readonly<Record<string, unknown>> {

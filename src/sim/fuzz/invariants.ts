@@ -478,7 +478,7 @@ function getHighestTerm({ observation, durableTerm }: TrackedNode): Term {
 
 /** Whether a lack of disk space, file descriptors or memory may delay the node's writes. */
 function isResourceExhausted({ storage }: Observation): boolean {
-  return storage === 'full' || storage === 'short';
+  return storage === 'full' || storage === 'exhausted';
 }
 
 function encodePosition(term: Term, index: LogIndex): number {

@@ -9,7 +9,6 @@ import { DirectoryMirror } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
 import { removeAbandonedDirectories } from '../../cluster/abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
-import { checkClusterHasNoWitness } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
   readonly identity: ClusterMetadata;
@@ -44,7 +43,6 @@ export class ClusterDirectory implements ClusterData {
     try {
       const fs = new NodeFileSystem();
       const identity = ClusterMetadata.open(fs, path, nodes, engine, name);
-      for (const id of identity.nodeIds) checkClusterHasNoWitness(fs, identity.getNodeDirectory(id));
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.nodeIds) await data.lockNode(id);
       // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under id 0,

@@ -50,7 +50,7 @@ export function describeEntry(entry: Entry): LogEntry {
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
   if (config === undefined) return { index, term, command: summarizeEntry(entry).replace(/^open session$/, 'session') };
   if (isJoint(config)) return { index, term, command: 'C-old,new' };
-  const learner = config.learners.find((id) => config.since.get(id) === index);
+  const learner = config.learners.find((id) => config.addedAtIndex.get(id) === index);
   return { index, term, command: learner === undefined ? 'C-new' : `add n${learner}` };
 }
 

@@ -15,18 +15,17 @@ import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
 import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
-import { type Validator, tryValidate, expectNatural, expectFields } from '../../lib/validate.ts';
+import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
 import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { formatHex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
-import { formatTreeJson, parseTreeJson } from './tree-json.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
-export const STREAM_FORMAT = 1;
+export const STREAM_FORMAT = 2;
 
 /** The size of the fixed part of the header. */
 export const FIXED_HEADER_BYTES = 20;
@@ -65,7 +64,7 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   const { index, term } = checkpoint;
   const stateFile = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
   const header = { index, term, stateFile, tables: [...iterateTables(levels)] };
-  const json = encodeUtf8(formatTreeJson(header));
+  const json = encodeUtf8(JSON.stringify(header));
   if (json.length > STREAM_HEADER_BYTES_MAX)
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
   const fixedHeader = new Uint8Array(FIXED_HEADER_BYTES);
@@ -118,7 +117,7 @@ export function decodeHeader(
       reason: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
-  const header = tryValidate(HEADER_VALIDATOR, parseTreeJson(decodeUtf8(json)));
+  const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
   if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)

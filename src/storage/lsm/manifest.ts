@@ -203,7 +203,7 @@ export class Manifest {
     edit?: TreeEdit,
   ): number {
     const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];
-    const record = this.#encoder.encode({ type, shard: 0, syncedOffset, segment: this.#number, offset }, parts);
+    const record = this.#encoder.encode({ type, syncedOffset, segment: this.#number, offset }, parts);
     file.write(record, offset);
     return record.length;
   }

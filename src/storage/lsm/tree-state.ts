@@ -10,16 +10,16 @@ import {
   expectNatural,
   expectObject,
   allowMissing,
+  parseJson,
   expectFields,
   expectText,
   mapValidator,
 } from '../../lib/validate.ts';
 import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
-import { formatTreeJson, parseTreeJson } from './tree-json.ts';
 
-/** The format version of the manifest and the tables. This program writes this version, and cannot read a newer one. */
-export const LSM_FORMAT = 1;
+/** The format version of the manifest. This program writes this version, and cannot read a newer one. */
+export const LSM_FORMAT = 2;
 
 /** Describes a checkpoint's state file (state-file.ts), and gives the log position of the checkpoint. */
 export interface StateFile {
@@ -129,7 +129,7 @@ export function createFullEdit(state: TreeState): TreeEdit {
 }
 
 export function formatEdit(edit: TreeEdit): string {
-  return formatTreeJson({ format: LSM_FORMAT, ...edit });
+  return JSON.stringify({ format: LSM_FORMAT, ...edit });
 }
 
 /** Parses the output of {@link formatEdit}. */
@@ -139,7 +139,7 @@ export function parseEdit(
   | { readonly kind: 'edit'; readonly edit: TreeEdit }
   | { readonly kind: 'newerFormat'; readonly format: number }
   | { readonly kind: 'invalid' } {
-  const { format, ...fields } = tryValidate(expectObject, parseTreeJson(json)) ?? {};
+  const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newerFormat', format };
   const edit = format === LSM_FORMAT ? tryValidate(EDIT_VALIDATOR, fields) : undefined;
   return edit === undefined ? { kind: 'invalid' } : { kind: 'edit', edit };

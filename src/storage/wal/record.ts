@@ -5,9 +5,8 @@
  *   0       4     length of the payload, u32; all integers are little-endian
  *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], followed by the record from byte 8 on
  *   8       1     type, 1..255
- *   9       2     shard, u16; always 0 in a node's log, because a cluster has only one shard
- *   11      4     synced offset: when the record was written, this segment was known to be durable up to this offset
- *   15      n     payload
+ *   9       4     synced offset: when the record was written, this segment was known to be durable up to this offset
+ *   13      n     payload
  *
  * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written by a client into a
  * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
@@ -15,7 +14,7 @@
 import { assert } from '../../lib/assert.ts';
 import { crc32 } from '../checksum.ts';
 
-export const RECORD_HEADER_BYTES = 15;
+export const RECORD_HEADER_BYTES = 13;
 
 /** The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can claim. */
 export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
@@ -31,7 +30,6 @@ export interface RecordLocation {
 /** A decoded record. `payload` is a view of the bytes that were passed to {@link decodeRecord}. */
 export interface DecodedRecord {
   readonly type: number;
-  readonly shard: number;
   readonly syncedOffset: number;
   readonly payload: Uint8Array;
   /** The size of the header and the payload together. */
@@ -48,11 +46,10 @@ export class RecordEncoder {
    * @returns a view that the next call overwrites
    */
   encode(
-    fields: RecordLocation & { readonly type: number; readonly shard: number; readonly syncedOffset: number },
+    fields: RecordLocation & { readonly type: number; readonly syncedOffset: number },
     parts: readonly Uint8Array[],
   ): Uint8Array {
     assert(Number.isInteger(fields.type) && fields.type >= 1 && fields.type <= 255, 'Record type out of range');
-    assert(Number.isInteger(fields.shard) && fields.shard >= 0 && fields.shard <= 0xffff, 'Shard out of range');
     assert(fields.syncedOffset <= fields.offset, 'The synced offset must not exceed the offset of the record');
     let length = 0;
     for (const part of parts) length += part.length;
@@ -63,8 +60,7 @@ export class RecordEncoder {
     const view = new DataView(buffer.buffer);
     view.setUint32(0, length, true);
     buffer[8] = fields.type;
-    view.setUint16(9, fields.shard, true);
-    view.setUint32(11, fields.syncedOffset, true);
+    view.setUint32(9, fields.syncedOffset, true);
     let position = RECORD_HEADER_BYTES;
     for (const part of parts) {
       buffer.set(part, position);
@@ -97,15 +93,15 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
   const actual = computeChecksum(location, length, bytes, offset, offset + totalBytes);
   if (actual !== expected) return `checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`;
   const type = view.getUint8(8);
-  const syncedOffset = view.getUint32(11, true);
+  const syncedOffset = view.getUint32(9, true);
   if (type === 0 || syncedOffset > offset) return 'its fields are out of range';
   const payload = bytes.subarray(offset + RECORD_HEADER_BYTES, offset + totalBytes);
-  return { type, shard: view.getUint16(9, true), syncedOffset, payload, bytes: totalBytes };
+  return { type, syncedOffset, payload, bytes: totalBytes };
 }
 
 /** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
 export function peekRecord(view: DataView, offset: number): { readonly length: number; readonly syncedOffset: number } {
-  return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 11, true) };
+  return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 9, true) };
 }
 
 /** Formats a checksum as eight hexadecimal digits. */

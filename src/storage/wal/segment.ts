@@ -18,7 +18,7 @@ import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, formatHex32, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
-export const SEGMENT_FORMAT = 1;
+export const SEGMENT_FORMAT = 2;
 
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
@@ -34,7 +34,6 @@ export interface WalRecord {
   readonly segment: number;
   /** The record's type: 1..255, chosen by the writer. */
   readonly type: number;
-  readonly shard: number;
   readonly payload: Uint8Array;
 }
 
@@ -92,7 +91,8 @@ export function decodeSegmentHeader(
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT)
     return { reason: describeNewerFormat(format, SEGMENT_FORMAT), isDamaged: false, isNewerFormat: true };
-  if (format < SEGMENT_FORMAT) return { reason: `its format is ${format}, which does not exist`, isDamaged: false };
+  if (format < SEGMENT_FORMAT)
+    return { reason: `its format is ${format}, expected ${SEGMENT_FORMAT}`, isDamaged: false };
   const storedNumber = view.getUint32(12, true);
   if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
   return { previousSegmentBytes: view.getUint32(16, true) };
@@ -117,8 +117,8 @@ export function scanSegment(bytes: Uint8Array, number: number, start: number = S
   while (end < bytes.length) {
     const record = decodeRecord(bytes, { segment: number, offset: end });
     if (typeof record === 'string') return { records, end, durableOffset, invalidReason: record };
-    const { type, shard, payload } = record;
-    records.push({ segment: number, type, shard, payload });
+    const { type, payload } = record;
+    records.push({ segment: number, type, payload });
     durableOffset = Math.max(durableOffset, record.syncedOffset);
     end += record.bytes;
   }

@@ -1,6 +1,6 @@
 /**
- * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type, a
- * shard number and a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
+ * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type and
+ * a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
  *
  *   wal/000001.wal   header | record | record | …
  *   wal/000002.wal   header | record | … | zeros    ← appended to
@@ -165,18 +165,11 @@ export class Wal {
    * sync}.
    *
    * @param type 1..255
-   * @param shard 0..65535. A node always passes 0, because a cluster has only one shard.
    */
-  append(type: number, shard: number, parts: readonly Uint8Array[]): void {
+  append(type: number, parts: readonly Uint8Array[]): void {
     this.#runGuarded('append to', () => {
       this.#undoInterruptedWrite();
-      const fields = {
-        segment: this.currentSegment,
-        offset: this.#endOffset,
-        type,
-        shard,
-        syncedOffset: this.#syncedOffset,
-      };
+      const fields = { segment: this.currentSegment, offset: this.#endOffset, type, syncedOffset: this.#syncedOffset };
       const record = this.#encoder.encode(fields, parts);
       assert(this.#endOffset + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
       this.#hasPartialRecord = true;

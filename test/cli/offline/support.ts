@@ -73,11 +73,11 @@ export function appendEntries(wal: Wal, hardState: HardState, after: number, ind
     const payload = kind === 'config' ? encodeConfig(CONFIG) : encodeUtf8(`command ${index}`);
     return makeEntry({ term: hardState.term, index, kind, payload });
   });
-  wal.append(WRITE_RECORD, 0, encodeWrite(hardState, { after, entries }));
+  wal.append(WRITE_RECORD, encodeWrite(hardState, { after, entries }));
 }
 
 function appendRestart(wal: Wal, hardState: HardState): void {
-  wal.append(BASE_RECORD, 0, [encodeBase({ hardState, base: { index: 0, term: 0 }, keepLog: true })]);
+  wal.append(BASE_RECORD, [encodeBase({ hardState, base: { index: 0, term: 0 }, keepLog: true })]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {

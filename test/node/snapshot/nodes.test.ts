@@ -27,7 +27,7 @@ describe('a follower that is far behind', () => {
     const { network, observer } = startWithSnapshot({ keyCount: 3, valueBytes: 10 });
     const leader = network.runUntilElected();
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
-    const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
+    const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], addedAtIndex: [] };
     const invalidSnapshot = buildSnapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
     for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, invalidSnapshot);
     expect(network.runUntil(() => observer.transferOutcomes.includes('damaged'), 20_000)).toBe(true);

@@ -131,9 +131,9 @@ describe('json lines: requests and replies', () => {
           lease_until_ms: 0,
         },
         members: [
-          { id: 1, standing: 'voter', address: '127.0.0.1:8001', client: '127.0.0.1:9001' },
-          { id: 2, standing: 'voter', address: '127.0.0.1:8002', client: '127.0.0.1:9002' },
-          { id: 3, standing: 'voter', address: '127.0.0.1:8003', client: '' },
+          { id: 1, role: 'voter', address: '127.0.0.1:8001', client: '127.0.0.1:9001' },
+          { id: 2, role: 'voter', address: '127.0.0.1:8002', client: '127.0.0.1:9002' },
+          { id: 3, role: 'voter', address: '127.0.0.1:8003', client: '' },
         ],
         leader: { id: 2, client: '127.0.0.1:9002' },
         client: '127.0.0.1:9001',

@@ -179,7 +179,7 @@ describe('flipBit()', () => {
       const { wal } = Wal.open(options);
       for (let i = 0; i < 10; i++) {
         if (wal.shouldRoll()) wal.roll();
-        wal.append(1, 0, [new Uint8Array(40).fill(i)]);
+        wal.append(1, [new Uint8Array(40).fill(i)]);
         wal.sync();
       }
       wal.close();

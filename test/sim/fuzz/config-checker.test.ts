@@ -11,7 +11,7 @@ function createConfig(voters: readonly number[], outgoing: readonly number[] = [
     learners: [],
     promoting: [],
     addresses: new Map(),
-    since: new Map(),
+    addedAtIndex: new Map(),
   };
 }
 

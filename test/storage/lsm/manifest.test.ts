@@ -80,15 +80,13 @@ describe('Manifest', () => {
 
   test('rejects a newer format with a clear error', () => {
     const files = new Map(readFiles(writeManifest(0)));
-    const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":1', '"format":2');
-    expect(text).toContain('"format":2');
-    const record = new RecordEncoder().encode({ type: 1, shard: 0, syncedOffset: 0, segment: 1, offset: 0 }, [
-      encodeUtf8(text),
-    ]);
+    const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":2', '"format":3');
+    expect(text).toContain('"format":3');
+    const record = new RecordEncoder().encode({ type: 1, syncedOffset: 0, segment: 1, offset: 0 }, [encodeUtf8(text)]);
     files.set('MANIFEST-000001', record.slice());
     expect(() => readState(createDisk(files))).toThrow(
       new StorageError(
-        'Cannot open manifest "data/lsm/MANIFEST-000001": it has format 2, but this program supports only formats up to 1; upgrade oxide-kv',
+        'Cannot open manifest "data/lsm/MANIFEST-000001": it has format 3, but this program supports only formats up to 2; upgrade oxide-kv',
       ),
     );
   });
@@ -186,7 +184,7 @@ describe('Manifest with damaged files', () => {
     }
     // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only flips in the
     // last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
-    expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(15 * 8));
+    expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(13 * 8));
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
 

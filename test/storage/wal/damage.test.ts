@@ -4,6 +4,7 @@ import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
@@ -64,8 +65,7 @@ describe('findDamage()', () => {
   test('returns the records before and after a damaged record, within a segment and across segments', () => {
     const { fs, offsets } = createLogWithThreeSegments();
     const offset = offsets.get('b2') ?? 0;
-    // A record header has 15 bytes, so this damages the first byte of the payload.
-    flipBit(fs, 'wal/000002.wal', offset + 15);
+    flipBit(fs, 'wal/000002.wal', offset + RECORD_HEADER_BYTES);
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(summarizeDamage(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2'], ['c2', 'a3', 'b3', 'c3']]);
   });
@@ -73,8 +73,8 @@ describe('findDamage()', () => {
   test('with several damaged records, returns the records before the first and those after the last', () => {
     const { fs, offsets } = createLogWithThreeSegments();
     const offset = offsets.get('b1') ?? 0;
-    flipBit(fs, 'wal/000001.wal', offset + 15);
-    flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
+    flipBit(fs, 'wal/000001.wal', offset + RECORD_HEADER_BYTES);
+    flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + RECORD_HEADER_BYTES);
     expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
@@ -98,12 +98,12 @@ describe('findDamage()', () => {
   test('returns undefined when the newest record may be damaged', () => {
     for (const damageKind of ['lastRecord', 'trailingBytes', 'headerOnly']) {
       const { fs, offsets } = createLogWithThreeSegments();
-      flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
-      if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
+      flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + RECORD_HEADER_BYTES);
+      if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + RECORD_HEADER_BYTES);
       const bytes = fs.peekFile('wal/000003.wal');
       if (damageKind === 'trailingBytes') fs.overwriteFile('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
       if (damageKind === 'headerOnly') {
-        flipBit(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
+        flipBit(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + RECORD_HEADER_BYTES);
         fs.overwriteFile('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
       }
       expect(() => openWal(fs), damageKind).toThrow(CorruptionError);
@@ -114,7 +114,7 @@ describe('findDamage()', () => {
   test('returns undefined for a log that is intact or only has a torn tail', () => {
     const { fs, offsets } = createLogWithThreeSegments();
     expect(summarizeDamage(fs)).toBeUndefined();
-    flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
+    flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + RECORD_HEADER_BYTES);
     expect(summarizeDamage(fs)).toBeUndefined();
     expect(recoverTexts(fs)).toHaveLength(8);
   });
@@ -160,14 +160,14 @@ describe('quarantineDamage()', () => {
   test('truncates the log even if there is no space to copy the damaged segment', () => {
     const { fs } = createLogWithThreeSegments();
     fs.capacityBytes = fs.usedBytes;
-    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 41 }));
-    expect(fs.peekFile('wal/000002.wal')).toHaveLength(41);
+    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 39 }));
+    expect(fs.peekFile('wal/000002.wal')).toHaveLength(39);
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
-    // Offset 41 is the end of the first record: a segment header of 24 bytes, a record header of 15, and the payload "a2".
-    const truncationPoint = { segment: 2, offset: 41 };
-    for (const offset of [0, 41]) {
+    // Offset 39 is the end of the first record: a segment header of 24 bytes, a record header of 13, and the payload "a2".
+    const truncationPoint = { segment: 2, offset: 39 };
+    for (const offset of [0, 39]) {
       for (let n = 1; ; n++) {
         const { fs } = createLogWithThreeSegments();
         fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });

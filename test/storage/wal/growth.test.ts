@@ -26,7 +26,7 @@ describe('segment preallocation', () => {
     const { wal } = openWal(fs);
     const sizes = new Set<number>();
     for (let i = 0; i < 100; i++) {
-      wal.append(1, 0, [new Uint8Array(50_000).fill(7)]);
+      wal.append(1, [new Uint8Array(50_000).fill(7)]);
       const { length } = fs.peekFile(FIRST_SEGMENT);
       expect(length).toBeGreaterThanOrEqual(wal.bytes);
       expect(length - wal.bytes).toBeLessThanOrEqual(2 ** 20);

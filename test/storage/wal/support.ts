@@ -18,9 +18,9 @@ export function openWal(fs: FileSystem, segmentBytesMax?: number): OpenWalResult
   return Wal.open({ fs, directory: 'wal', ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }) });
 }
 
-/** Appends `text` as a record of type 1, shard 0. */
+/** Appends `text` as a record of type 1. */
 export function appendText(wal: Wal, text: string): void {
-  wal.append(1, 0, [encodeUtf8(text)]);
+  wal.append(1, [encodeUtf8(text)]);
 }
 
 export function decodeTexts(records: readonly WalRecord[]): readonly string[] {

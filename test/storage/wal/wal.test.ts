@@ -50,7 +50,7 @@ describe('Wal', () => {
     expect(crashWorstCase(fs).list('wal')).toEqual(['000001.wal']);
   });
 
-  test('append() preserves the type and shard, concatenates the payload parts, and makes one write call per record', () => {
+  test('append() preserves the type, concatenates the payload parts, and makes one write call per record', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     let writes = 0;
@@ -58,16 +58,16 @@ describe('Wal', () => {
       if (call.kind === 'write') writes += 1;
       return undefined;
     };
-    wal.append(255, 65_535, [encodeUtf8('one'), new Uint8Array(0), encodeUtf8('two')]);
-    wal.append(1, 0, []);
-    wal.append(2, 7, [new Uint8Array(3_000_000).fill(9)]);
+    wal.append(255, [encodeUtf8('one'), new Uint8Array(0), encodeUtf8('two')]);
+    wal.append(1, []);
+    wal.append(2, [new Uint8Array(3_000_000).fill(9)]);
     expect(writes).toBe(3);
     wal.close();
     const { records } = openWal(fs);
-    expect(records.map(({ segment, type, shard }) => [segment, type, shard])).toEqual([
-      [1, 255, 65_535],
-      [1, 1, 0],
-      [1, 2, 7],
+    expect(records.map(({ segment, type }) => [segment, type])).toEqual([
+      [1, 255],
+      [1, 1],
+      [1, 2],
     ]);
     expect(decodeTexts(records.slice(0, 2))).toEqual(['onetwo', '']);
     expect(records[2]?.payload.length).toBe(3_000_000);
@@ -222,7 +222,7 @@ describe('Wal.open() and torn tails', () => {
     const { wal } = openWal(fs);
     appendText(wal, 'a');
     wal.sync();
-    wal.append(1, 0, [inner.subarray(SEGMENT_HEADER_BYTES), inner]);
+    wal.append(1, [inner.subarray(SEGMENT_HEADER_BYTES), inner]);
     wal.sync();
     wal.close();
     const bytes = fs.peekFile(FIRST_SEGMENT);
@@ -342,10 +342,10 @@ describe('Wal.open() and damage', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
     // The format version is at offset 8 of the header, and the checksum is at offset 20.
-    view.setUint32(8, 2, true);
+    view.setUint32(8, 3, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
-      /it has format 2, but this program supports only formats up to 1; upgrade oxide-kv$/,
+      /it has format 3, but this program supports only formats up to 2; upgrade oxide-kv$/,
     );
     for (const name of ['000001.wal.bak', '1.wal', '0000001.wal', '000000.wal', 'notes']) {
       const fs = createDiskWithSegments({ [name]: new Uint8Array(0) });

@@ -344,7 +344,7 @@ export class CoreChecker {
     observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
     for (const { id, match } of status.peers) {
       // If a member is removed and added again, its match index is reset to 0.
-      const addedAtIndex = memoryLog.config.since.get(id) ?? 0;
+      const addedAtIndex = memoryLog.config.addedAtIndex.get(id) ?? 0;
       const lastObserved = observedNode.matchIndexes.get(id);
       const previousMatch =
         lastObserved === undefined || lastObserved.addedAtIndex !== addedAtIndex ? 0 : lastObserved.match;

@@ -126,8 +126,8 @@ export class Replica {
  * until one of the two has the log entry that re-adds the peer.
  */
 export function rejectsHandshake(receiver: Replica, peer: Replica): boolean {
-  // `config.since` maps each member to the index of the log entry that added it.
-  const getAddedAtIndex = ({ memoryLog }: Replica): number => memoryLog.config.since.get(peer.id) ?? 0;
+  // `config.addedAtIndex` maps each member to the index of the log entry that added it.
+  const getAddedAtIndex = ({ memoryLog }: Replica): number => memoryLog.config.addedAtIndex.get(peer.id) ?? 0;
   return (
     listMembers(receiver.memoryLog.config).includes(peer.id) &&
     getAddedAtIndex(receiver) < peer.disk.createdAtIndex &&

@@ -30,7 +30,7 @@ export interface PortStatus {
     readonly config_index: number;
     readonly peers: readonly { readonly id: number; readonly match: number }[];
   };
-  readonly members: readonly { readonly id: number; readonly standing: string }[];
+  readonly members: readonly { readonly id: number; readonly role: string }[];
   readonly client: string;
   readonly storage: string;
   readonly problems: readonly string[];
@@ -184,8 +184,8 @@ export class Sources {
 function findCommittedConfiguration({ raft, members }: PortStatus, directory: string): Configuration | undefined {
   if (members.length === 0) return undefined;
   if (raft.config_index <= raft.commit) {
-    const listIds = (...standings: string[]): number[] =>
-      members.filter(({ standing }) => standings.includes(standing)).map(({ id }) => id);
+    const listIds = (...roles: string[]): number[] =>
+      members.filter(({ role }) => roles.includes(role)).map(({ id }) => id);
     return {
       index: raft.config_index,
       voters: listIds('voter', 'joining', 'leaving'),
