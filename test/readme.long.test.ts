@@ -69,7 +69,7 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
 
 test('the simulator finds the race condition in the example, and prints the documented report', () => {
   const [program = '', expectedReport = ''] = findCodeBlocks('race');
-  writeFileSync(join(folder, 'visits.mjs'), program);
+  writeFileSync(join(folder, 'visits.mjs'), raiseTimeLimit(program));
   const env = { ...process.env, NODE_ENV: '' };
   const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
   expect(result.status).toBe(1);

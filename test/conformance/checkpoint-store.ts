@@ -147,7 +147,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         if (isDone) break;
         checkpoint.abort();
       }
-      if (store.newestCheckpoint?.meta.index === 5) expect(store.newestCheckpoint).toEqual(firstContents.newest);
+      expect(store.newestCheckpoint).toEqual(firstContents.newest);
       const currentResults = collectResults(store.engine);
       saveCheckpoint(store, { index: 7, term: 1 }, ['seven']);
       expect(collectResults(store.engine)).toEqual(currentResults);
@@ -176,7 +176,7 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       writeRandomVersions(writer, new Random('lost'), 50);
       store.beginCheckpoint({ index: 6, term: 1 }, ['never']).advance();
       const reopenedStore = reopenAfterCrash(fs);
-      if (reopenedStore.newestCheckpoint?.meta.index === 5) expect(readContents(reopenedStore)).toEqual(firstContents);
+      expect(readContents(reopenedStore)).toEqual(firstContents);
       // Replaying the log writes the same versions again.
       writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
       expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.readResults.length);

@@ -17,6 +17,7 @@ not installed is skipped, with a hint on how to get it. Exit code 1 when a progr
 const args = readArguments('programs', DESCRIPTION, {
   only: { help: 'run only the programs whose name contains this text', value: '' },
 });
+let runCount = 0;
 for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
   if (!program.name.includes(args.text('only'))) continue;
   const missingCommands = findMissingCommands(program);
@@ -24,6 +25,7 @@ for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
     printProgress(`SKIPPED   ${program.name}: cannot find ${missingCommands.join(', ')} (${program.installHint})`);
     continue;
   }
+  runCount += 1;
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-programs-'));
   const random = new Random('programs');
   const nodes = await NodeProcesses.start({ nodeCount: 3, directory, snapshotEntries: 10_000, random });
@@ -36,4 +38,8 @@ for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
     await nodes.close();
     rmSync(directory, { recursive: true, force: true });
   }
+}
+if (runCount === 0) {
+  process.exitCode = 1;
+  printProgress('FAILED    No program was run');
 }

@@ -170,6 +170,8 @@ const [acknowledgedIncrements = 0, unknownIncrements = 0] = [
   counts.get('unknownIncrements'),
 ];
 const passed =
+  // A run in which no transaction commits has tested nothing.
+  ['transfers', 'acknowledgedIncrements', 'shifts'].every((event) => counts.has(event)) &&
   !counts.has('WRONG AUDIT') &&
   !counts.has('NOBODY ON DUTY') &&
   leftoverTransactionRecords.length === 0 &&

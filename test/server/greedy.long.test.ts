@@ -70,6 +70,7 @@ test('greedy clients cost bounded memory, cause no election, and starve neither 
     clearInterval(attackTimer);
     for (const socket of sockets) socket.destroy();
   }
+  expect(sockets, 'the greedy clients').not.toEqual([]);
   expect(maxGrowthBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.memoryBudgetBytes + OVERHEAD_BYTES);
   expect(await readTerm(), `seed ${SEED}`).toBe(term);
 }, 180_000);

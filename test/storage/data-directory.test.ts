@@ -252,7 +252,10 @@ describe('DataDirectory', () => {
       expect(fs.openFileCount).toBe(0);
       const reopened = open(fs, { createDirectoryId: () => 'second' });
       expect(readIdentity(crashWorstCase(fs), PATH)?.dataDirectoryId).toBe(reopened.dataDirectoryId);
-      if (isDone) break;
+      if (isDone) {
+        expect(n, 'the number of calls that were made to fail').toBeGreaterThan(3);
+        break;
+      }
       expect(n).toBeLessThan(60);
     }
   });

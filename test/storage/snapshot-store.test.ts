@@ -187,7 +187,10 @@ describe('SnapshotStore', () => {
       expect(readNewest(openStore(crashedFs))).toEqual(snapshot);
       save(openStore(crashedFs), { index: 10, term: 2 }, ['later']);
       expect(readNewest(openStore(crashWorstCase(crashedFs)))?.lines).toEqual(['later']);
-      if (isSaved) break;
+      if (isSaved) {
+        expect(n, 'the number of calls that were made to fail').toBeGreaterThan(3);
+        break;
+      }
       expect(n).toBeLessThan(20);
     }
   });

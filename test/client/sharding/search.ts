@@ -130,17 +130,13 @@ export async function runSeed(seed: number, options: ModelOptions = {}): Promise
   }
 }
 
-/** Runs consecutive seeds until one fails, `count` seeds have run, or the time is up. */
+/** Runs consecutive seeds until one fails, or until `count` seeds have run. */
 export async function searchRandomly(
-  {
-    firstSeed = 1,
-    count = Infinity,
-    deadlineMs = Infinity,
-  }: { firstSeed?: number; count?: number; deadlineMs?: number },
+  { firstSeed = 1, count }: { firstSeed?: number; count: number },
   options?: ModelOptions,
 ): Promise<SearchResult> {
   let runCount = 0;
-  while (runCount < count && performance.now() < deadlineMs) {
+  while (runCount < count) {
     const result = await runSeed(firstSeed + runCount, options);
     runCount += 1;
     if (result.error !== undefined) return { ...result, runCount };
@@ -169,12 +165,11 @@ const ALREADY_VISITED = new Error('This state was already visited');
 export async function searchExhaustively(
   { programs, setup, ...scenarioOptions }: Scenario,
   options: ModelOptions,
-  { preemptionsMax = Infinity, deadlineMs = Infinity }: { preemptionsMax?: number; deadlineMs?: number } = {},
+  { preemptionsMax = Infinity }: { preemptionsMax?: number } = {},
 ): Promise<SearchResult & { readonly stateCount: number; readonly isExhaustive: boolean }> {
   const visited = new Set<number>();
   const choices: { index: number; readonly count: number }[] = [];
   for (let runCount = 1; ; runCount++) {
-    if (performance.now() > deadlineMs) return { runCount, stateCount: visited.size, isExhaustive: false };
     let [depth, preemptionsLeft, lastClient] = [0, preemptionsMax, ''];
     const pick = (transitions: readonly Transition[]): Transition => {
       const isOtherClient = (each: Transition): boolean => 'pending' in each && each.pending.client.name !== lastClient;

@@ -32,9 +32,9 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test('in five seconds of random runs', { timeout: 120_000 }, async () => {
+  test('in 1,000 random runs with fresh seeds', { timeout: 120_000 }, async () => {
     const firstSeed = Math.floor(Math.random() * 2 ** 31);
-    expect(explainFailure(await searchRandomly({ firstSeed, deadlineMs: performance.now() + 5000 }))).toBe('');
+    expect(explainFailure(await searchRandomly({ firstSeed, count: 1000 }))).toBe('');
   });
 });
 

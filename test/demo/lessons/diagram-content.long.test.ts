@@ -147,6 +147,7 @@ describe('the solution of a level', () => {
     await playLevel(level, level.solution, executor);
     const [trace, violation] = [executor.time.trace(), executor.time.violation()];
     const story = buildDiagramContent(trace, violation, level.mutantName);
+    expect(story.steps).not.toEqual([]);
     expect(story.steps.length).toBeLessThanOrEqual(4);
     expectStoryMatchesTrace(story, trace);
     expectTimeOrder(story, trace);

@@ -242,6 +242,7 @@ describe('hostile clients: oversized and malformed lines', () => {
         for (const reply of response.split('\n').slice(0, -1)) expect(() => JSON.parse(reply) as unknown).not.toThrow();
       }),
     );
+    expect(service.requests, 'the corrupt lines that are still valid requests').not.toEqual([]);
     for (const request of service.requests)
       expect(decodeWriteOperation(request)?.operation).toMatchObject({ onlyIf: {} });
   });

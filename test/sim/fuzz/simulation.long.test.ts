@@ -14,6 +14,11 @@ const SEED = 14;
 describe('a run', () => {
   const baseline = runSeed(SEED);
 
+  test('makes enough progress to test something, and passes', () => {
+    expect(baseline.report.isVacuous).toBe(false);
+    expect(baseline.failure).toBeUndefined();
+  });
+
   test('is determined by its seed', () => {
     expect(runSeed(SEED)).toEqual(baseline);
     expect(runSeed(11).report.hash).not.toBe(baseline.report.hash);

@@ -1,18 +1,42 @@
 /** Helpers that capture the errors and warnings of simulations. */
-import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
+import { expect, vi } from 'vitest';
+import { type SimulateOptions, type Simulation, type SimulationReport, simulate } from '../../../src/simulate.ts';
 
 /** Runs a simulation that must fail, and returns its error. */
-export async function captureFailure(
-  options: SimulateOptions,
-  body: (simulation: Simulation) => unknown,
-): Promise<Error> {
+export function captureFailure(options: SimulateOptions, body: (simulation: Simulation) => unknown): Promise<Error> {
+  return captureError(simulate(options, body));
+}
+
+/** Waits for a simulation that must fail, and returns its error. */
+export async function captureError(simulation: Promise<SimulationReport>): Promise<Error> {
   try {
-    await simulate(options, body);
+    await simulation;
   } catch (error) {
     if (error instanceof Error) return error;
     throw error;
   }
   throw new Error('Expected the simulation to fail');
+}
+
+/**
+ * Runs a search whose time is up only when the body calls `endTime()`. The search therefore gets equally far on every machine.
+ */
+export async function simulateWithManualTimeout(
+  options: SimulateOptions,
+  body: (simulation: Simulation, endTime: () => void) => unknown,
+): Promise<SimulationReport> {
+  const realSetTimeout = setTimeout;
+  let onTimeout: () => void = () => expect.fail('The search has set no timer');
+  // The first timer that `simulate()` sets is its time limit.
+  const spy = vi.spyOn(globalThis, 'setTimeout').mockImplementationOnce((callback) => {
+    onTimeout = callback;
+    return realSetTimeout(() => undefined, 0);
+  });
+  try {
+    return await simulate(options, (simulation) => body(simulation, onTimeout));
+  } finally {
+    spy.mockRestore();
+  }
 }
 
 /** Returns the warnings that Node.js emits during `run`. */

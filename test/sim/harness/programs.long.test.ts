@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, getErrorMessage } from '../../../src/lib/errors.ts';
 import { simulate } from '../../../src/simulate.ts';
-import { captureFailure } from './failure.ts';
+import { captureError, simulateWithManualTimeout } from './failure.ts';
 
 /** Performs one insert at a time. */
 class FakeDatabase {
@@ -68,11 +68,14 @@ test('a deadlock is reported with the events that led to it', async () => {
       }
   };
   type LockFunction = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
-  const error = await captureFailure({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-    const anna = spawn('anna', ({ client }) => lockInOrder('a', 'b')(client));
-    const ben = spawn('ben', ({ client }) => lockInOrder('b', 'a')(client));
-    await Promise.all([anna.done, ben.done]);
-  });
+  const error = await captureError(
+    simulateWithManualTimeout({}, async ({ spawn }, endTime) => {
+      setTimeout(endTime, 5000);
+      const anna = spawn('anna', ({ client }) => lockInOrder('a', 'b')(client));
+      const ben = spawn('ben', ({ client }) => lockInOrder('b', 'a')(client));
+      await Promise.all([anna.done, ben.done]);
+    }),
+  );
   expect(error.message).toMatch(/^A run did not finish in time/);
   expect(error.message).toMatch(/anna +locks a/);
 });

@@ -17,7 +17,7 @@ test('process.exit() ends only the simulated process that calls it, which starts
     await spawn('ben', () => process.exit()).done;
   });
   expect(starts).toEqual(['anna', 'anna', 'anna']);
-  const error = await captureFailure({}, ({ spawn }) => spawn('anna', () => process.exit(3)).done);
+  const error = await captureFailure({ seeds: 1 }, ({ spawn }) => spawn('anna', () => process.exit(3)).done);
   expect(error.message).toMatch(/^anna exits with code 3/);
 });
 

@@ -190,10 +190,20 @@ export function createServiceTest(names: readonly PartName[], racyParts: readonl
   };
 }
 
-/** Expects that a simulation with default options finds the race in this part, or reports that it had too little time. */
+/** The message of the assertion that the race in each part violates. */
+const SYMPTOMS: Readonly<Record<PartName, RegExp>> = {
+  limiter: /^requests/,
+  idempotency: /^orders/,
+  stock: /^bills/,
+  outbox: /^messages/,
+  queue: /^the job/,
+  cron: /^backups/,
+};
+/** The search is bounded by runs instead of time, so that its result does not depend on the machine. */
+const SEARCH_SEED_COUNT = 100;
+
+/** Expects that a simulation finds the race in this part. */
 export async function expectRaceFound(name: PartName): Promise<void> {
-  const error = await captureFailure({}, createServiceTest([name], [name]));
-  expect(error.message).toMatch(
-    /^(?:AssertionError: )?(?:requests|orders|bills|messages|the job|backups)|^No failure found, but only|^A run did not finish in time/,
-  );
+  const error = await captureFailure({ seeds: SEARCH_SEED_COUNT }, createServiceTest([name], [name]));
+  expect(error.message).toMatch(SYMPTOMS[name]);
 }

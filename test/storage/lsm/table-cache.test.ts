@@ -112,10 +112,11 @@ describe('the block cache', () => {
 
   test('does not let a long scan evict a block that was read repeatedly', () => {
     const fs = createTableDisk();
-    const table = openTable(fs, writeVersions(fs, createVersions(2000)), new BlockCache(10_000));
+    const versions = createVersions(2000);
+    const table = openTable(fs, writeVersions(fs, versions), new BlockCache(10_000));
     table.get('k00500', 9999);
     table.get('k00500', 9999);
-    for (const version of table.scan()) expect(version.revision).toBeGreaterThan(0);
+    expect([...table.scan()]).toHaveLength(versions.length);
     const { callCount } = fs;
     table.get('k00500', 9999);
     expect(fs.callCount).toBe(callCount);

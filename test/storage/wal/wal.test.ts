@@ -560,7 +560,10 @@ describe('Wal and a failing disk', () => {
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
       expect(recoverTexts(fs)).toEqual(['a']);
-      if (isOpened) break;
+      if (isOpened) {
+        expect(n, 'the number of calls that were made to fail').toBeGreaterThan(3);
+        break;
+      }
       expect(n).toBeLessThan(20);
     }
   });
