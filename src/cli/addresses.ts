@@ -59,7 +59,7 @@ export function parseNodeId(text: string, label: string): number {
   throw new UsageError(`"${text}" is not a node id`, 'Ids start at 1; "oxide-kv member list" shows them');
 }
 
-export interface Member {
+interface Member {
   readonly id: number;
   /** The `host:port` at which the other nodes reach this member. */
   readonly addr: string;

@@ -35,7 +35,7 @@ export function formatForOutput(bytes: Uint8Array, options: ByteFormatOptions): 
   return options.isRaw ? bytes : sanitize(decodeUtf8Lossy(bytes));
 }
 
-export interface ByteFormatOptions {
+interface ByteFormatOptions {
   readonly isBase64: boolean;
   /** Whether to write the bytes unchanged, as for a pipe, a file or `--raw`. */
   readonly isRaw: boolean;

@@ -27,7 +27,7 @@ const CATCH_UP_READ: Call<undefined> = {
 };
 const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
 
-export interface DownloadedPart {
+interface DownloadedPart {
   readonly bytes: Uint8Array;
   /** The number of bytes still to be downloaded, not counting the checksum. */
   readonly remainingBytes: number;

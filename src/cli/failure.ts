@@ -45,7 +45,7 @@ export class CommandError extends Error {
 }
 
 /** The description of an error for the user. `code` is for `--json`, and `message` is one sentence without a final period. */
-export interface ErrorReport {
+interface ErrorReport {
   readonly exitCode: number;
   readonly code: string;
   readonly message: string;

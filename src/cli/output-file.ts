@@ -29,7 +29,7 @@ const RETRY_MS_MAX = 32;
 const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1', '/proc/self/fd/1']);
 
 /** An output that is open for writing. The caller must finish it with {@link commit} or {@link abort}. */
-export interface OutputFile {
+interface OutputFile {
   /**
    * The stream for messages to the user. It is standard error if the data goes to standard output, so that the two do not mix.
    */

@@ -31,7 +31,7 @@ const TLS_ALERT = 0x15;
 const FIRST_BYTES_MAX = 1_024;
 const LINE_END = 0x0a;
 
-export interface GrpcSocketListener {
+interface GrpcSocketListener {
   /** Called when the connection is established and calls can begin. */
   onReady(http2: Http2Connection): void;
   /** Called with the server's first line if it speaks another protocol. Returns a specific error if the line is understood. */

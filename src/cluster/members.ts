@@ -21,7 +21,7 @@ const UNDO_TIMEOUT_MS = 2000;
 /** `UNDO_TIMEOUT_MS` is extended by this many link delays, so that it also suffices on slow links. */
 const UNDO_LINK_DELAY_COUNT = 12;
 
-export interface MembershipHost {
+interface MembershipHost {
   /** Starts a new node on an empty directory and connects it. Cleans up and rejects when it cannot start. */
   startNode(): Promise<Pick<ClusterNode, 'id'>>;
   discardNode(id: number, keepData: boolean): Promise<void>;

@@ -39,7 +39,7 @@ const SELF_RESTART_STOP_TIMEOUT_MS = 2000;
 const SELF_RESTARTS_MAX = 3;
 const SELF_RESTART_WINDOW_MS = 600_000;
 
-export interface SupervisedNodeOptions {
+interface SupervisedNodeOptions {
   readonly workerConfig: BaseWorkerConfig;
   readonly autoRestart: boolean;
   readonly keepsProcessAlive: boolean;

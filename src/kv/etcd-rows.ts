@@ -12,7 +12,7 @@ import type { Version } from '../storage/version-engine.ts';
 import { LOW_LEASE_ID_END } from './operation.ts';
 
 /** A row of etcd's database. It may share its memory with other rows. */
-export interface EtcdRow {
+interface EtcdRow {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }

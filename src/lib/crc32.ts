@@ -2,7 +2,7 @@
 import { at } from './assert.ts';
 
 /** Computes the checksum of `bytes[start..end)`. To continue a checksum, pass the checksum of the preceding bytes as `seed`. */
-export type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
+type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
 
 /** @param polynomial the generator polynomial, bit-reversed so that its highest power is in the lowest bit */
 function createChecksum(polynomial: number): Checksum {

@@ -6,7 +6,7 @@ import { packFrame, unpackFrame } from './msgpack.ts';
 import { type TrafficCounters, PeerTraffic } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
-export interface ChannelOptions {
+interface ChannelOptions {
   readonly onReceive: (from: NodeId, envelopes: readonly Envelope[]) => void;
   /** Called when the peer has closed its port, or its thread has ended. */
   readonly onDisconnected?: (peer: NodeId) => void;

@@ -15,7 +15,7 @@ import type { Envelope, Transport } from './protocol.ts';
  */
 const DELAYED_FRAMES_MAX = 4096;
 
-export interface FaultyTransportOptions {
+interface FaultyTransportOptions {
   readonly self: NodeId;
   /** The transport that carries the frames that are not lost. */
   readonly inner: Transport;

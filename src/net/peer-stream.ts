@@ -53,7 +53,7 @@ export interface Handshake {
   readonly version: string;
 }
 
-export interface PeerListener {
+interface PeerListener {
   /**
    * Called once, before `onReceive`, with the handshake of the other end. `peer` is undefined if the other end is not a node.
    *
@@ -65,7 +65,7 @@ export interface PeerListener {
 }
 
 /** A socket, plain or encrypted. */
-export type PeerSocket = Duplex & { readonly bytesRead: number };
+type PeerSocket = Duplex & { readonly bytesRead: number };
 
 export class PeerCall {
   readonly socket: PeerSocket;

@@ -92,7 +92,7 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
 export class TlsError extends Error {}
 
 /** A connection to a node. The connection does not keep the process alive. */
-export interface DialledSocket {
+interface DialledSocket {
   /** The socket for application data. With TLS, this is the TLS socket. */
   readonly socket: Socket;
   /** Closes the connection with a TCP reset, so that the other end does not treat it as half-closed. */

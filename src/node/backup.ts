@@ -38,7 +38,7 @@ const DISK_FULL_MESSAGE =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
-export interface BackupContext extends ExclusionContext {
+interface BackupContext extends ExclusionContext {
   readonly catchUp: { readonly isDone: boolean };
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;

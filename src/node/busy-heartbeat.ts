@@ -11,7 +11,7 @@ import type { Raft } from '../raft/raft.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Outbox } from './outbox.ts';
 
-export interface BusyHeartbeatContext {
+interface BusyHeartbeatContext {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'raft'>;
   readonly raft: Pick<Raft, 'keepAliveHeartbeats' | 'step'>;

@@ -71,7 +71,7 @@ interface Peer {
   lastDuplicateMs: number;
 }
 
-export interface HelloResult {
+interface HelloResult {
   /** The rejection to send, or undefined if nothing is wrong. */
   readonly rejection: Rejection | undefined;
   /**
@@ -83,7 +83,7 @@ export interface HelloResult {
   readonly isNew: boolean;
 }
 
-export interface HandshakeOptions extends Pick<
+interface HandshakeOptions extends Pick<
   NodeOptions,
   'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'directory'
 > {

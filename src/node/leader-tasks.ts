@@ -35,7 +35,7 @@ interface PendingCompaction {
   index: LogIndex | undefined;
 }
 
-export interface LeaderTasksContext {
+interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'findDueCompaction'>;

@@ -34,7 +34,7 @@ export interface RecoveredLog {
   readonly damageReason: string | undefined;
 }
 
-export interface LogStoreOptions extends LogOptions {
+interface LogStoreOptions extends LogOptions {
   /** The checkpoints of the state machine. The newest one covers the log up to `position`. */
   readonly checkpoints: Pick<Checkpoints, 'position'>;
   /**

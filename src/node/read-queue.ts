@@ -16,7 +16,7 @@ const PAUSED_READS_MAX = 8;
 /** The interval at which reads are retried while a resource is exhausted. */
 const RETRY_MS = 50;
 
-export interface Read<T> {
+interface Read<T> {
   /** Returns the result, or the steps that lead to it. It is called again whenever the read must begin again. */
   readonly start: () => T | Steps<T>;
   /** Returns whether anybody still waits for the result. */

@@ -21,12 +21,12 @@ export interface ExclusionContext {
   readonly raft: Pick<Raft, 'log'>;
 }
 
-export interface ReadinessContext extends ExclusionContext {
+interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
   readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
 }
 
-export interface ReadyCheckContext extends ReadinessContext {
+interface ReadyCheckContext extends ReadinessContext {
   readonly machine: Pick<StateMachine, 'appliedIndex'>;
   readonly requests: Pick<RequestTracker, 'submit'>;
 }

@@ -12,13 +12,13 @@ import { LogStore, type RecoveredLog, describeRecovery } from './log-store.ts';
 import { checkCorruptionAlarm } from './corruption-alarm.ts';
 import { readRecordedDamage, quarantineData } from './state-loss.ts';
 
-export interface RecoveryOptions extends LogOptions {
+interface RecoveryOptions extends LogOptions {
   readonly openStore: () => CheckpointStore;
   readonly safetyHooks: SafetyHooks;
 }
 
 /** The recovered parts, which the caller closes. */
-export interface OpenedDirectory {
+interface OpenedDirectory {
   readonly checkpoints: Checkpoints;
   readonly logStore: LogStore;
   readonly recovered: RecoveredLog;

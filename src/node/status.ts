@@ -19,7 +19,7 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 const LOG_ENTRIES_MAX = 16;
 const VALUE_CHARACTERS_MAX = 24;
 
-export interface StatusContext {
+interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
   readonly options: Pick<NodeOptions, 'cluster' | 'raft'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;

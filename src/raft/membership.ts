@@ -100,7 +100,7 @@ export function isVoter(config: Config, id: NodeId): boolean {
   return config.voters.includes(id) || config.outgoing.includes(id);
 }
 
-export function isAddition(change: MemberChange): change is Extract<MemberChange, { readonly address: string }> {
+function isAddition(change: MemberChange): change is Extract<MemberChange, { readonly address: string }> {
   return 'address' in change;
 }
 

@@ -12,7 +12,7 @@ const CLIENTS_REMEMBERED_MAX = 1024;
  * Counts started requests or calls, and finished ones by outcome. Every outcome has a counter from the start, because a
  * monitoring system needs the initial 0 to compute rates.
  */
-export class OutcomeCounters<Label extends string> {
+class OutcomeCounters<Label extends string> {
   startedCount = 0;
   readonly outcomeCounts: Map<Label, number>;
 
@@ -29,7 +29,7 @@ export class OutcomeCounters<Label extends string> {
   }
 }
 
-export interface RequestMetrics {
+interface RequestMetrics {
   readonly counters: OutcomeCounters<'ok' | ErrorCode>;
   readonly durations: Histogram;
 }
@@ -97,7 +97,7 @@ export class ServerMetrics {
 }
 
 /** The traffic of one client address, or of all clients. */
-export interface Traffic {
+interface Traffic {
   readonly connectionCount: number;
   readonly receivedBytes: number;
   readonly sentBytes: number;
@@ -113,7 +113,7 @@ interface ClientRecord {
 /**
  * Tracks the traffic of clients by address. Sockets count their own bytes, so tracking costs nothing until the totals are read.
  */
-export class ClientTraffic {
+class ClientTraffic {
   readonly #clients: Map<string, ClientRecord> = new Map();
   /** The bytes of clients that were removed from `#clients`, which still count towards the totals. */
   #forgottenReceivedBytes = 0;

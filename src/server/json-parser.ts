@@ -3,13 +3,7 @@ import { OxideError } from '../lib/errors.ts';
 import { parseJson as parseJsonText, describeValue } from '../lib/validate.ts';
 
 /** A JSON value. In objects, `__proto__` is treated like any other property name. */
-export type JsonValue =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly JsonValue[]
-  | { readonly [name: string]: JsonValue };
+type JsonValue = string | number | boolean | null | readonly JsonValue[] | { readonly [name: string]: JsonValue };
 
 export const JSON_DEPTH_MAX = 32;
 /**
@@ -24,7 +18,7 @@ const NUMBER_CHARS_MAX = 64;
 const CONTROL_CHAR = /[\u0000-\u001f]/;
 const SURROGATE = /\p{Surrogate}/u;
 
-export interface JsonOptions {
+interface JsonOptions {
   /** Overrides {@link JSON_VALUES_MAX}. */
   readonly valuesMax?: number;
   /** Returns integers beyond the safe range as strings, instead of rounding them. */

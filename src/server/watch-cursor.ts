@@ -25,7 +25,7 @@ const TOO_MANY_WATCHES = createErrorReply(
   'The node has no memory for more watches on this connection: cancel some, or watch a prefix',
 );
 
-export interface WatchListener {
+interface WatchListener {
   readonly onEvent: (event: WatchEvent) => void;
   /** Whether the parts of a large revision are collected, and delivered as one event. */
   readonly needsWholeRevisions?: boolean;

@@ -11,7 +11,7 @@ export type StorageChoice =
   /** `options` overrides {@link DEFAULT_LSM_OPTIONS}, which suit a server. */
   | { readonly kind: 'lsm'; readonly options?: Partial<LsmOptions> };
 
-export interface OpenStoreOptions {
+interface OpenStoreOptions {
   readonly fs: FileSystem;
   /** The node's data directory. */
   readonly directory: string;

@@ -18,7 +18,7 @@ import { type SnapshotContents, inspectSnapshots } from './inspect-snapshots.ts'
 import { type TreeContents, inspectTree } from './inspect-tree.ts';
 import type { MembersReport, NodeReport, ReadProgress } from './report.ts';
 
-export interface InspectOptions {
+interface InspectOptions {
   /** The file system, which is only read. The default is the real one. */
   readonly fs?: FileSystem;
   readonly path: string;

@@ -15,7 +15,7 @@ import type { EngineKind, Version } from '../../storage/version-engine.ts';
 import { Findings } from './findings.ts';
 import { inspectLog } from './inspect-log.ts';
 
-export interface StoredKeyValues {
+interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
   /**

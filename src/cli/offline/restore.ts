@@ -54,7 +54,7 @@ export function computeRestoreRevision(backupRevision: number, epochMs: number):
 }
 
 /** A node of the new cluster. */
-export interface RestoreTarget {
+interface RestoreTarget {
   /** The data directory, which must not exist yet. */
   readonly directory: string;
   readonly nodeId: number;

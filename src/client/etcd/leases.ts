@@ -24,7 +24,7 @@ function generateLeaseId(): bigint {
 }
 
 /** A write, together with the leases that must be granted before it is sent. */
-export interface LeasedWrite<O> {
+interface LeasedWrite<O> {
   readonly grants: readonly LeaseGrant[];
   readonly operation: O;
 }

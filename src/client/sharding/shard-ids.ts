@@ -25,7 +25,7 @@ import { SHARD_MARKER_PREFIX } from './reserved-keys.ts';
 import type { TransactionAttempt, StoreConnection } from '../transaction.ts';
 import { TwoPhaseCommit, collectKeyValues } from './two-phase.ts';
 
-export interface ShardConnection extends StoreConnection {
+interface ShardConnection extends StoreConnection {
   /** Connects to the cluster, unless the client is already connected. */
   readonly open?: () => Promise<void>;
 }

@@ -72,7 +72,7 @@ const BACKOFF_MS_MAX = 64;
 /** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
 const KEYS_PER_SHARD_MAX = 60;
 
-export interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
+interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
   /** Returns the shard that holds all keys of a range. */
   readonly findShard: (range: KeyRange) => number;
   /** Returns a coordinator name that was never used before, on any machine. By default, names are random. */

@@ -80,7 +80,7 @@ export class IsolatedNode {
 }
 
 /** The range of a program's election timeouts. */
-export interface ElectionTimeoutRange {
+interface ElectionTimeoutRange {
   readonly shortestMs: number;
   readonly longestMs: number;
 }

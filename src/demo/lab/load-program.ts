@@ -21,7 +21,7 @@ import { type StudentNode, StateReader } from './state-reader.ts';
 const FIELDS_MAX = 30;
 
 /** Lets a supervisor track the progress of code that it may have to terminate. */
-export interface LoadOptions {
+interface LoadOptions {
   /** The files to use instead of those on the disk. Files that it lacks are added to it. */
   readonly snapshot?: SourceSnapshot;
   /** Returns the factor by which the limits on calls, iterations and sizes are raised for the next event. The default is 1. */

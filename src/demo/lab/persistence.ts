@@ -16,7 +16,7 @@ const CACHED_COPIES_MAX = 10_000;
 type PersistentField = 'currentTerm' | 'votedFor' | 'log';
 
 /** What a node would lose in a crash right after it sent a message. */
-export interface StateLoss {
+interface StateLoss {
   readonly message: Message;
   readonly fields: readonly PersistentField[];
 }

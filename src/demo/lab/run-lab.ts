@@ -43,7 +43,7 @@ const TOTAL_TIMEOUT_ERROR: CodeError = {
   remedy: 'Do less work for each event, and print less.',
 };
 
-export interface LabOptions {
+interface LabOptions {
   readonly seed: number;
   /** This stage is checked before the others. */
   readonly firstStage?: Stage | undefined;

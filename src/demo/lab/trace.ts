@@ -7,7 +7,7 @@ import { formatEntry } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
-export type MessagePurpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
+type MessagePurpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
 
 /** A message, with the step that sent it. */
 export interface TracedMessage extends Message {

@@ -14,7 +14,7 @@ import type { Level } from './level.ts';
 import { findLeader } from './run-history.ts';
 
 /** Describes the first step that the rule prevented, and when that happened. */
-export interface RuleEffect {
+interface RuleEffect {
   readonly atMs: number;
   /**
    * One or two sentences, which may contain `code` and **bold** markup. They may quote keys and values that the student chose.

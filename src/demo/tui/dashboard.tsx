@@ -17,7 +17,7 @@ const ERASE_SCREEN = '\u001b[2J';
 /** Ink draws at most 30 frames a second, so after this time it has drawn the frame for a new size. */
 const REDRAW_DELAY_MS = 50;
 
-export interface DashboardOptions {
+interface DashboardOptions {
   readonly source: DashboardSource;
   /** The dashboard ends when this promise settles. */
   readonly stopped: Promise<unknown>;

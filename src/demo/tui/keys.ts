@@ -11,7 +11,7 @@ import { makePrintable } from './text.ts';
 const INPUT_CHARACTERS_MAX = 4096;
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
-export interface KeyResult extends Partial<UiState> {
+interface KeyResult extends Partial<UiState> {
   readonly commands?: readonly string[];
   readonly tourAction?: 'open' | 'turnPage' | 'leave';
   readonly shouldQuit?: true;

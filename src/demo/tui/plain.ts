@@ -17,7 +17,7 @@ export interface LineOutput {
   once(event: 'drain', listener: () => void): unknown;
 }
 
-export interface PlainOptions {
+interface PlainOptions {
   /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly out: LineOutput;

@@ -19,7 +19,7 @@ const VERDICT_TEXTS = {
   unchecked: 'not fully checked',
 };
 
-export interface ScreenReaderOptions {
+interface ScreenReaderOptions {
   /** A real or a simulated cluster. The caller stops it. */
   readonly cluster: InteractiveCluster;
   /** The user's input, as a stream of bytes. */

@@ -26,7 +26,7 @@ import {
   useMedia,
 } from './glyphs.tsx';
 
-export interface ClusterProps {
+interface ClusterProps {
   readonly frame: Frame;
   readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */

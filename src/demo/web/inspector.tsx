@@ -8,7 +8,7 @@ import { formatText } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
 import { listVoterGroups } from './votes.tsx';
 
-export interface InspectorProps {
+interface InspectorProps {
   readonly frame: Frame;
   readonly selection: Selection;
   /** What the receiver will do with the selected message. */

@@ -13,7 +13,7 @@ import {
 } from './log-columns.ts';
 import { findSplitVote, Votes } from './votes.tsx';
 
-export interface LogsProps {
+interface LogsProps {
   readonly trace: Trace;
   readonly frameIndex: number;
   readonly selection: Selection;

@@ -25,7 +25,7 @@ const FAILURES_SHOWN_MAX = 5;
 /** In a sequence of moves, this line stands for pressing Run once. */
 const RUN_ONCE = 'Run';
 
-export interface StudentCheckOptions {
+interface StudentCheckOptions {
   /** The share of the sequences of offered moves that is played, from 0 to 1. A seed chooses them. By default all are played. */
   readonly share?: number;
   readonly onProgress?: (text: string) => void;

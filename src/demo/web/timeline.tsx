@@ -3,7 +3,7 @@ import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from './glyphs.tsx';
 
-export interface TimelineProps {
+interface TimelineProps {
   readonly trace: Trace;
   /** The moment that is shown. */
   readonly nowMs: number;

@@ -4,7 +4,7 @@ import type { ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { Term, createTermStyle } from './glyphs.tsx';
 
 /** The servers that have voted for one candidate in one term. Their replies may still be on the way. */
-export interface Tally {
+interface Tally {
   readonly term: number;
   readonly candidate: number;
   readonly voters: Set<number>;

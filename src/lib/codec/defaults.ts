@@ -2,7 +2,7 @@
 import { isBytes } from '../bytes.ts';
 import type { SchemaNode, SchemaNodeOfKind } from './schema-node.ts';
 
-export interface FieldDescriptor {
+interface FieldDescriptor {
   readonly name: string;
   /** The Protobuf field number, starting at 1. */
   readonly number: number;

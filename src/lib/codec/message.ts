@@ -5,7 +5,7 @@ import { type Schema, type RecordOf, struct } from './schema.ts';
 import { type ProtobufCodec, createProtobufCodec } from './protobuf.ts';
 
 /** A schema together with its Protobuf and JSON codecs. */
-export type Message<T> = Schema<T> & ProtobufCodec<T> & JsonCodec<T>;
+type Message<T> = Schema<T> & ProtobufCodec<T> & JsonCodec<T>;
 
 export function message<F extends Fields>(fields: F): Message<RecordOf<F>> {
   const schema = struct(fields);

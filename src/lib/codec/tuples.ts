@@ -14,7 +14,7 @@ import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } f
  * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` is the current nesting depth of
  * recursive schemas.
  */
-export interface TupleEncoding<T = unknown> {
+interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
   /** @throws OxideError `bad_request` for anything that the schema does not allow */
   read(this: void, tuple: unknown, depth: number): T;

@@ -23,9 +23,9 @@ import type { Outbox } from '../outbox.ts';
 import { type VerifiedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
-export type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
+type SnapshotEnvelope = EnvelopeOf<'snapshotPart' | 'snapshotAck' | 'snapshotEnd'>;
 
-export interface TransferContext extends EventSink {
+interface TransferContext extends EventSink {
   readonly env: Pick<NodeEnv, 'transport' | 'wake'>;
   readonly options: Pick<NodeOptions, 'rules' | 'raft'>;
   readonly outbox: Pick<Outbox, 'add'>;

@@ -19,7 +19,7 @@ interface OpenWatch {
   source: Watch;
 }
 
-export interface NativeHandlerOptions {
+interface NativeHandlerOptions {
   /** Called when there are items to send. See {@link NativeHandler.takeItems}. */
   readonly onItems: () => void;
   /** By default, requests are forwarded to the leader. */

@@ -7,7 +7,7 @@ import type { MutantRegistry, HostCall, HostResult, NodeHost } from './host.ts';
 import { type DiskMirror, SimDisk } from './sim-disk.ts';
 import { SimNode } from './sim-node.ts';
 
-export interface InProcessOptions {
+interface InProcessOptions {
   readonly seed: string;
   /** Looks up mutants by name. Without it, only correct nodes can run. */
   readonly mutantRegistry?: MutantRegistry | undefined;

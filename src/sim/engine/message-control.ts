@@ -8,7 +8,7 @@ export type MessageFilter<M> = (message: M) => boolean;
 /** Which of the matching messages to take: all, the next to arrive, the last, or the nth (counted from 1). */
 export type MatchSelection = 'all' | 'next' | 'last' | number;
 
-export interface MessageNetwork<M> {
+interface MessageNetwork<M> {
   /** Removes matching messages from the network and returns them in order of arrival. */
   readonly extract: (filter: MessageFilter<M>, selection: MatchSelection) => readonly M[];
   /** Delivers messages now. */

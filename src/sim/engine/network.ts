@@ -40,7 +40,7 @@ export const FAULTLESS_LINK = {
 } as const;
 
 /** A frame that will arrive. */
-export interface FrameArrival {
+interface FrameArrival {
   readonly atMs: number;
   readonly bytes: Uint8Array;
 }
@@ -234,7 +234,7 @@ export function listPairs(nodes: readonly NodeId[]): readonly NodePair[] {
 
 export const PARTITIONS = ['halves', 'isolate', 'oneWay', 'bridge', 'ring', 'link'] as const;
 
-export type PartitionKind = (typeof PARTITIONS)[number];
+type PartitionKind = (typeof PARTITIONS)[number];
 
 /**
  * Returns the directed pairs that a partition cuts.

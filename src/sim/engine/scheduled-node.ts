@@ -19,7 +19,7 @@ export interface QueuedRequest {
 /**
  * The input that a node reads at the beginning of a turn: the current time, its new connections and the frames from its peers.
  */
-export interface TurnInput {
+interface TurnInput {
   /** The time on the node's own clock. */
   readonly nowMs: number;
   readonly connectedPeers: readonly NodeId[];

@@ -15,7 +15,7 @@ import { FailureTrace, getStoreOrder } from './failure-trace.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
 
-export interface RunOptions {
+interface RunOptions {
   /** Seeds the store, and all random numbers. */
   readonly seed: number;
   readonly nodes: number;

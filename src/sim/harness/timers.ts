@@ -12,7 +12,7 @@ const TIMER_ID_BASE = 2 ** 31;
 const timersWithIds: WeakMap<ProcessEnvironment, Timer[]> = new WeakMap();
 
 /** The result of `setTimeout` and similar functions. */
-export class Timer {
+class Timer {
   readonly #env: ProcessEnvironment;
   readonly #startTimer: () => () => void;
   #stopTimer: () => void;

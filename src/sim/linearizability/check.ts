@@ -10,7 +10,7 @@ import { checkOperations } from './search.ts';
 import { type InitialState, isRelevant } from './compile.ts';
 import { type Explanation, explainViolation } from './explanation.ts';
 
-export interface CheckOptions {
+interface CheckOptions {
   /** Use `unknown` if the history is a suffix of a longer one. The default is `empty`. */
   readonly initialState?: InitialState;
   /** The maximum total number of search steps. The result for a given history and limit is deterministic. */

@@ -142,7 +142,7 @@ function createTimeMapper(operations: readonly Operation[]): (time: bigint) => n
 }
 
 /** Whether the instruction can change the value of its key. */
-export function isWriting(instruction: Instruction): boolean {
+function isWriting(instruction: Instruction): boolean {
   return instruction.kind === 'write' || instruction.kind === 'writeIfEqual';
 }
 

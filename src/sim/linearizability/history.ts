@@ -76,7 +76,7 @@ export interface Operation {
 }
 
 /** Limits for a history that is read from a file or a pipe. */
-export interface HistoryLimits {
+interface HistoryLimits {
   readonly bytesMax: number;
   readonly lineBytesMax: number;
   readonly operationsMax: number;

@@ -16,7 +16,7 @@
 import { at } from '../../lib/assert.ts';
 import { type CompiledOperation, type CompiledHistory, UNKNOWN_VALUE_ID } from './compile.ts';
 
-export type RegisterResult =
+type RegisterResult =
   /** The check does not apply, because the history has several keys, a compare-and-set or a deletion, or writes a value twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }

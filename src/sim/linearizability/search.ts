@@ -30,7 +30,7 @@ import {
 import { checkRegister } from './register.ts';
 import { FailedStateCache, RemainingOperations } from './search-state.ts';
 
-export interface SearchLimits {
+interface SearchLimits {
   /** The maximum number of operations to try. */
   readonly stepsMax: number;
   /** Polled periodically. Returning true ends the search. */
@@ -38,7 +38,7 @@ export interface SearchLimits {
 }
 
 /** An order that cannot be continued. */
-export interface DeadEnd {
+interface DeadEnd {
   /** The longest order, as indexes of operations. */
   readonly order: readonly number[];
   /**
@@ -51,7 +51,7 @@ export interface DeadEnd {
 }
 
 /** The result of a search, and the number of operations tried. */
-export interface SearchResult {
+interface SearchResult {
   readonly kind: 'linearizable' | 'violation' | 'undecided';
   readonly steps: number;
 }

@@ -10,7 +10,7 @@ import type { File, FileSystem } from '../../storage/fs.ts';
 import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
-export interface SafetyHookMutant {
+interface SafetyHookMutant {
   /** A kebab-case name that is unique among all mutants. */
   readonly name: string;
   /** The bug, in one sentence. */

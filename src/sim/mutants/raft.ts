@@ -5,7 +5,7 @@
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
-export interface RuleMutant {
+interface RuleMutant {
   /** A unique kebab-case name, which scripts and lessons use. */
   readonly name: string;
   /** The bug, in one sentence. */

@@ -298,12 +298,6 @@ export function formatAction<K extends ActionKind>(action: Action<K>): string {
   return ACTIONS[action.kind].format(action);
 }
 
-/** Returns the node that an action targets, or undefined if it concerns links, messages or the whole cluster. */
-export function getTargetNode(action: Action): number | undefined {
-  if (action.kind === 'change') return 'node' in action.change ? action.change.node : undefined;
-  return 'node' in action ? action.node : undefined;
-}
-
 /**
  * Replaces {@link LEADER} in an action with the current leader.
  *

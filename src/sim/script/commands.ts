@@ -23,7 +23,7 @@ export interface CommandDefinition {
 }
 
 /** The parsed action, or an error that shows the right syntax. */
-export type ParsedCommand =
+type ParsedCommand =
   | { readonly kind: 'ok'; readonly action: Action }
   | { readonly kind: 'error'; readonly message: string };
 

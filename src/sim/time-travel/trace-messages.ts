@@ -11,7 +11,7 @@ import type { Message as RaftMessage } from '../../raft/messages.ts';
 import type { LogEntry, Message } from './trace.ts';
 
 /** The parts of a message that do not depend on how the network delivers it. */
-export type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'dueMs'>;
+type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'dueMs'>;
 
 type Fields = Readonly<Record<string, string | number | boolean>>;
 

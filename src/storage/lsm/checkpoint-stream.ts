@@ -25,13 +25,13 @@ import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsE
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
-export const STREAM_FORMAT = 2;
+const STREAM_FORMAT = 2;
 
 /** The size of the fixed part of the header. */
 export const FIXED_HEADER_BYTES = 20;
 
 /** A larger header is rejected. A header of this size describes several hundred thousand tables. */
-export const STREAM_HEADER_BYTES_MAX: number = 64 * 1024 * 1024;
+const STREAM_HEADER_BYTES_MAX: number = 64 * 1024 * 1024;
 
 const MAGIC: Uint8Array = fromLatin1('OXIDECKP');
 
@@ -138,7 +138,7 @@ export function decodeHeader(
 }
 
 /** Arranges the tables of a header in levels, or returns the reason why they are invalid. */
-export function buildLevels(header: StreamHeader): Levels | string {
+function buildLevels(header: StreamHeader): Levels | string {
   return applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }
 

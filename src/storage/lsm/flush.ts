@@ -13,7 +13,7 @@ import { getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import type { Tree } from './tree.ts';
 
-export interface FlushOptions {
+interface FlushOptions {
   readonly tree: Tree;
   /** The memtables are read-only, and sorted newest first. */
   readonly memtables: readonly MemoryEngine[];

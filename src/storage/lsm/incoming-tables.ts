@@ -36,7 +36,7 @@ interface OutputFile {
 }
 
 /** The parts of a verified checkpoint that a tree needs to install it. */
-export interface VerifiedCheckpoint {
+interface VerifiedCheckpoint {
   readonly tables: readonly LevelTable[];
   readonly stateFile: StateFile;
   readonly checkpoint: Checkpoint;

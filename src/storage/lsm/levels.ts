@@ -20,7 +20,7 @@ export interface LevelTable {
 /** Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key order. */
 export type Levels = readonly (readonly LevelTable[])[];
 
-export interface LevelsEdit {
+interface LevelsEdit {
   readonly added: readonly LevelTable[];
   /** The file numbers of the removed tables. */
   readonly removed: readonly number[];

@@ -22,7 +22,7 @@ import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-fo
 import { LsmCheckpointSource } from './checkpoint-source.ts';
 import { Tree } from './tree.ts';
 
-export interface LsmStoreOptions {
+interface LsmStoreOptions {
   readonly fs: FileSystem;
   /** The directory is created if it does not exist. It must not contain other files. */
   readonly directory: string;

@@ -33,12 +33,12 @@ const EDIT_RECORD = 1;
 const SYNC_MARK_RECORD = 2;
 
 /** A new manifest is started when the edits exceed both this size and the size of the state itself. */
-export const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
+const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
 
 /** The file that names the current manifest. */
 export const CURRENT_FILE_NAME = 'CURRENT';
 
-export interface ManifestOptions {
+interface ManifestOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   /** Defaults to {@link MANIFEST_EDIT_BYTES_MAX}. */

@@ -25,7 +25,7 @@ const MERGED_TABLES_MAX = 16;
 /** Level 0 gets priority once it has this fraction of its maximum number of tables. */
 const LEVEL0_URGENT_RATIO = 3 / 4;
 
-export interface PickInput {
+interface PickInput {
   readonly levels: Levels;
   readonly options: LsmOptions;
   /** The compacted revision. History before this revision may be dropped. */

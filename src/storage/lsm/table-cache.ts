@@ -9,7 +9,7 @@ import type { BlockCache } from './block-cache.ts';
 import { type TableMeta, getTablePath } from './table-format.ts';
 import { Table } from './table.ts';
 
-export interface TableCacheOptions {
+interface TableCacheOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   readonly blockCache: BlockCache;

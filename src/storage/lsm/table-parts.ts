@@ -8,7 +8,7 @@ import { type BlockHandle, computeBlockChecksum, createDamageError, createCorrup
 import type { TableProperties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';
 
-export interface Footer {
+interface Footer {
   readonly filterOffset: number;
   readonly indexOffset: number;
   readonly propertiesOffset: number;

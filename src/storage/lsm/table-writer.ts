@@ -124,7 +124,7 @@ export function* writeTables(
   }
 }
 
-export interface TableWriterOptions {
+interface TableWriterOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   /** The number in the name of the file, which must not exist yet. */

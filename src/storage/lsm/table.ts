@@ -31,7 +31,7 @@ const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
 
-export interface TableOptions {
+interface TableOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   readonly meta: TableMeta;

@@ -17,7 +17,7 @@ import { type LsmOptions, type TableMeta, getTablePath } from './table-format.ts
 import type { Table } from './table.ts';
 import type { TreeEdit, TreeState } from './tree-state.ts';
 
-export interface TreeOptions {
+interface TreeOptions {
   readonly fs: FileSystem;
   /** The directory must exist, and must not contain other files. */
   readonly directory: string;

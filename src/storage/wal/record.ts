@@ -17,7 +17,7 @@ import { crc32 } from '../checksum.ts';
 export const RECORD_HEADER_BYTES = 13;
 
 /** The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can claim. */
-export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
+const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
 const REUSED_BUFFER_BYTES_MAX = 1 << 20;
 
@@ -28,7 +28,7 @@ export interface RecordLocation {
 }
 
 /** A decoded record. `payload` is a view of the bytes that were passed to {@link decodeRecord}. */
-export interface DecodedRecord {
+interface DecodedRecord {
   readonly type: number;
   readonly syncedOffset: number;
   readonly payload: Uint8Array;

@@ -23,7 +23,7 @@ export interface SegmentFile {
   readonly bytes: number;
 }
 
-export interface RecoveredLog {
+interface RecoveredLog {
   /** The segments on disk, oldest first, with consecutive numbers. The list is empty for a new log. */
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];

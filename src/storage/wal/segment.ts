@@ -18,7 +18,7 @@ import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, formatHex32, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
-export const SEGMENT_FORMAT = 2;
+const SEGMENT_FORMAT = 2;
 
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
@@ -66,7 +66,7 @@ export function encodeSegmentHeader(number: number, previousSegmentBytes: number
  * Says why a header is invalid. If `isDamaged` is true, the bytes are not what was written; otherwise they belong to another
  * format or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
  */
-export interface InvalidHeader {
+interface InvalidHeader {
   readonly reason: string;
   readonly isDamaged: boolean;
   readonly isNewerFormat?: boolean;
@@ -99,7 +99,7 @@ export function decodeSegmentHeader(
 }
 
 /** The records of a segment up to its end or its first invalid record. */
-export interface SegmentScan {
+interface SegmentScan {
   readonly records: readonly WalRecord[];
   /** The offset at which the last valid record ends. */
   readonly end: number;
@@ -141,7 +141,7 @@ export function findContentEnd(bytes: Uint8Array, start: number): number {
   return end;
 }
 
-export interface ReadSegmentResult {
+interface ReadSegmentResult {
   readonly records: readonly WalRecord[];
   /** The offset at which the last valid record ends, or 0 if the header is invalid. */
   readonly end: number;

@@ -20,7 +20,7 @@ import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, formatSegmentName } from './
 import type { WalRecord } from './segment.ts';
 
 /** At this size the caller should roll to a new segment. */
-export const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
+const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** A segment file is extended by at most this many bytes beyond its records. */
 const PREALLOCATE_BYTES_MAX = 1024 * 1024;
@@ -28,7 +28,7 @@ const PREALLOCATE_BYTES_MAX = 1024 * 1024;
 /** Offsets are stored in 32 bits. */
 const OFFSET_MAX = 0xffff_ffff;
 
-export interface WalOptions {
+interface WalOptions {
   readonly fs: FileSystem;
   /** The directory must exist. */
   readonly directory: string;

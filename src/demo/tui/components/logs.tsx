@@ -9,7 +9,7 @@ import { Muted, type FixedWidthProps, Span, getTermStyle } from './theme.tsx';
 const COMMIT_BAR = '▌';
 
 /** The columns that all logs share. Each cell is followed by a space, or by the bar that marks the commitIndex. */
-export interface LogLayout {
+interface LogLayout {
   readonly columns: readonly LogColumn[];
   readonly cellWidth: number;
   /** The spaces that fill the row after the last column. */

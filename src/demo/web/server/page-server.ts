@@ -43,7 +43,7 @@ const HEADERS: Readonly<Record<string, string>> = {
   'Cache-Control': 'no-cache',
 };
 
-export interface PageServerOptions {
+interface PageServerOptions {
   /** The host name or address to listen on. */
   readonly host: string;
   /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089. */

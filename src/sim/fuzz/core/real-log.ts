@@ -21,7 +21,7 @@ const REPEATED_POWER_CUT_CHANCE = 0.2;
 /** The probability that a write is followed by a call to `recoverFromDiskCopy()`. */
 const RECOVERY_CHECK_CHANCE = 0.1;
 
-export interface RealLogOptions {
+interface RealLogOptions {
   readonly segmentBytesMax: number;
   readonly safetyHooks: SafetyHooks;
   /** A random number generator that only this log uses. */

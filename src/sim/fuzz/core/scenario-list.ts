@@ -38,7 +38,7 @@ export interface ScenarioStep {
   readonly messageKind: MessageKind;
 }
 
-export interface Scenario {
+interface Scenario {
   readonly name: string;
   /** Whether the scenario tests lease reads. Such scenarios are played only in runs in which lease reads are enabled. */
   readonly requiresLeaseReads?: true;
