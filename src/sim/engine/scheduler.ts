@@ -21,15 +21,9 @@ import {
   type NodeHost,
   type SimNodeSettings,
 } from './host.ts';
-import { MessageControl } from './message-control.ts';
+import type { MessageControl } from './message-control.ts';
 import { type LinkQuality, Network } from './network.ts';
-import {
-  type Frame,
-  type InFlightMessage,
-  encodeFrameMessages,
-  decodeFrameMessages,
-  removeMessages,
-} from './in-flight-message.ts';
+import { type InFlightMessage, encodeFrameMessages } from './in-flight-message.ts';
 import { type NodeTiming, TIMER_MS_MIN } from './node-timing.ts';
 import { RunHash, hashResult } from './run-hash.ts';
 import {
@@ -41,6 +35,7 @@ import {
 } from './scheduled-node.ts';
 import type { SchedulerObserver } from './scheduler-observer.ts';
 import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
+import { type FrameInFlight, Transit } from './transit.ts';
 
 /** What a client receives: a reply, or `'lost'` if the node crashed before it replied. */
 export type ClientResponse = Reply | 'lost';
@@ -55,11 +50,6 @@ function isCancelled(event: Event): boolean {
   return event.kind !== 'frame' && event.isCancelled?.() === true;
 }
 
-interface FrameInFlight extends Frame {
-  readonly kind: 'frame';
-  readonly frameNumber: number;
-}
-
 interface PendingRequest extends QueuedRequest {
   readonly onResponse: (response: ClientResponse) => void;
 }
@@ -68,9 +58,6 @@ interface PendingRequest extends QueuedRequest {
 const TURNS_PER_INSTANT_MAX = 10_000;
 /** This margin is added to deadlines, so that rounding never starts a turn too early. */
 const ROUNDING_MARGIN_MS = 1e-6;
-/** Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their number. */
-const LOST_FRAME_MS = 5;
-const LOST_FRAMES_MAX = 40;
 const CONNECTION_REFUSED = createErrorReply('unavailable', 'Connection refused: the node is down');
 
 export class Scheduler {
@@ -84,17 +71,7 @@ export class Scheduler {
    * do not count, because two runs that are otherwise identical may set different timers.
    */
   stepCount = 0;
-  /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
-  readonly messages: MessageControl<InFlightMessage> = new MessageControl({
-    extract: (filter, selection) => {
-      const extractedMessages = removeMessages(this.#framesInFlight, filter, selection);
-      for (const { from, to } of extractedMessages) this.hash.addText(`seize ${from}>${to}`);
-      return extractedMessages;
-    },
-    deliver: (messages) => {
-      for (const { from, to, envelope } of messages) this.deliver(from, to, [envelope]);
-    },
-  });
+  readonly transit: Transit;
   readonly #nodes: ScheduledNodes;
   readonly #nodeSettings: Omit<SimNodeSettings, 'id'>;
   readonly #getRaftOverrides: ((id: NodeId) => SimNodeSettings['raft']) | undefined;
@@ -107,7 +84,6 @@ export class Scheduler {
   readonly #pendingRequests: InFlightMap<PendingRequest> = new InFlightMap();
   #requestCount = 0;
   #turnsAtThisInstant = 0;
-  #lostFrames: readonly Frame[] = [];
 
   /** The constructor does not start any node. The caller is responsible for closing the host. */
   constructor(options: {
@@ -137,7 +113,16 @@ export class Scheduler {
     this.#queue = new EventQueue(options.timing.isInstant === true ? undefined : new Random(`${seed}/ties`));
     this.#random = new Random(`${seed}/clients`);
     this.network = new Network({ nodes, seed, quality });
+    this.transit = new Transit(this, {
+      add: (frame) => this.#queue.push(frame.atMs, frame),
+      list: () => this.#queue.sortedEvents.filter((event) => event.kind === 'frame'),
+    });
     for (const id of nodes) this.#nodes.add(id);
+  }
+
+  /** See {@link Transit.messages}. */
+  get messages(): MessageControl<InFlightMessage> {
+    return this.transit.messages;
   }
 
   get nodes(): readonly ScheduledNode[] {
@@ -221,20 +206,6 @@ export class Scheduler {
     }
     this.nowMs = Math.max(this.nowMs, atMs);
     return true;
-  }
-
-  /** The messages in flight, in order of arrival. */
-  get inFlightMessages(): readonly InFlightMessage[] {
-    return this.#framesInFlight.flatMap(decodeFrameMessages);
-  }
-
-  /** The messages that the network lost a moment ago. Their `atMs` is roughly when they would have arrived. */
-  get lostMessages(): readonly InFlightMessage[] {
-    return this.#lostFrames.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(decodeFrameMessages);
-  }
-
-  get #framesInFlight(): readonly FrameInFlight[] {
-    return this.#queue.sortedEvents.flatMap((event) => (event.kind === 'frame' ? [event] : []));
   }
 
   /** Sends a request to a node, and calls `onResponse` with the response. Returns the id under which the observer sees the request. */
@@ -520,7 +491,7 @@ export class Scheduler {
     if (!node.delayedBatches.delete(batch)) return;
     const { afterMs, sentFrames, replies } = batch;
     if (afterMs > 0) this.#countEvent(5, node.id);
-    for (const { to, bytes } of sentFrames) this.#send(node.id, to, bytes);
+    for (const { to, bytes } of sentFrames) this.transit.send(node.id, to, bytes);
     for (const { id, reply } of replies) {
       this.#observer.onReply(id, reply);
       node.pendingRequestIds.delete(id);
@@ -528,33 +499,6 @@ export class Scheduler {
       this.#pendingRequests.delete(id);
       if (pending !== undefined) this.#reply(pending, reply);
     }
-  }
-
-  #send(from: NodeId, to: NodeId, originalBytes: Uint8Array): void {
-    // A client may add a member with an id for which no simulated node exists.
-    if (!this.network.has(to)) return;
-    const bytes = this.messages.isPassThrough ? originalBytes : this.#filterFrame(from, to, originalBytes);
-    if (bytes.length === 0) return;
-    const { frameNumber, arrivals } = this.network.send(from, to, bytes, this.nowMs);
-    for (const arrival of arrivals)
-      this.#queue.push(arrival.atMs, {
-        kind: 'frame',
-        from,
-        to,
-        frameNumber,
-        sentMs: this.nowMs,
-        ...arrival,
-      });
-    if (arrivals.length > 0) return;
-    const lostFrame = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_FRAME_MS };
-    this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lostFrame];
-  }
-
-  /** Returns the frame without the messages that are held or dropped. */
-  #filterFrame(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
-    const allMessages = decodeFrameMessages({ from, to, bytes });
-    const admittedMessages = allMessages.filter((message) => this.messages.admit(message));
-    return admittedMessages.length === allMessages.length ? bytes : encodeFrameMessages(admittedMessages);
   }
 
   #endProcess(

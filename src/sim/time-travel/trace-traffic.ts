@@ -36,7 +36,8 @@ export class MessageTracer {
    * @param activeServerId the server that has just taken a turn (event loop iteration), or 0 if there is none
    */
   collectTraffic(activeServerId: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
-    const { inFlightMessages, lostMessages, messages, nodes, nowMs } = this.#scheduler;
+    const { transit, nodes, nowMs } = this.#scheduler;
+    const { inFlightMessages, lostMessages, messages } = transit;
     const previousById = new Map(this.#pendingMessages.map((pending) => [pending.message.id, pending]));
     const pending: PendingMessage[] = [];
     const sent: Message[] = [];

@@ -360,7 +360,7 @@ export class VirtualRun {
 
   /** Finds the selected messages among those that are in flight or held. */
   findMessages(selector: Selector): readonly InFlightMessage[] {
-    const { inFlightMessages, messages } = this.scheduler;
+    const { inFlightMessages, messages } = this.scheduler.transit;
     return selectItems(
       selector.selection,
       [...inFlightMessages, ...messages.heldMessages].filter(createMessageFilter(selector)),
