@@ -223,7 +223,12 @@ export class RaftNetwork {
 
   /** Makes the oldest `count` writes of a node durable and tells its core. */
   persist(id: NodeId, count: number = Infinity): void {
-    this.#cluster.persist(this.node(id), count);
+    const node = this.node(id);
+    const writes = node.disk.listPendingUpTo(Infinity).slice(0, count);
+    const seq = writes.at(-1)?.seq;
+    if (seq === undefined) return;
+    for (let remaining = writes.length; remaining > 0; remaining--) this.#cluster.syncs.persistOldestWrite(node);
+    this.#cluster.runTurn(node, [{ kind: 'persisted', seq }]);
   }
 
   /** Makes the disk of a node fail. */

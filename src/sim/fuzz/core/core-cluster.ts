@@ -21,7 +21,8 @@ import { type TrackedRequest, RequestTracker } from './requests.ts';
 import { StabilityChecker } from './stability.ts';
 import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
-import { compareLogs, syncModelAfterPowerCut } from './recovery-check.ts';
+import { syncModelAfterPowerCut } from './recovery-check.ts';
+import { DiskSyncs } from './syncs.ts';
 import { Timeline } from './timeline.ts';
 import { SnapshotTransfers } from './transfers.ts';
 import { formatMessageLine, formatOutcome } from './trace.ts';
@@ -38,12 +39,11 @@ export class CoreCluster {
   readonly paths: PathCoverage = new PathCoverage();
   readonly requests: RequestTracker = new RequestTracker();
   readonly transfers: SnapshotTransfers;
+  readonly syncs: DiskSyncs;
   readonly watchers: Set<OutputObserver> = new Set();
   readonly trace: ((line: string) => void) | undefined;
   /** The maximum time by which a timer fires late. */
   timerDelayMsMax = 0;
-  /** The probability that a core learns of a completed disk sync only when the next sync completes. */
-  delayedSyncReportChance = 0;
   readonly #implementation: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: StabilityChecker;
@@ -81,6 +81,7 @@ export class CoreCluster {
       this.enqueueInput(node, input, delayMs),
     );
     this.#stability = new StabilityChecker(plan.nodeCount);
+    this.syncs = new DiskSyncs(this, this.#stability, this.#random);
     for (const node of this.nodes) {
       node.syncSpeed = plan.syncSpeed;
       node.disk.realLog = this.#createLog(node);
@@ -111,7 +112,7 @@ export class CoreCluster {
 
   /** Passes an input to a core, after a delay or in its next turn. The input is dropped if the node crashes first. */
   enqueueInput(node: Replica, input: Input, delayMs = 0): void {
-    if (delayMs > 0) this.#scheduleUnlessCrashed(node, delayMs, () => this.#deliver(node, input));
+    if (delayMs > 0) this.scheduleUnlessCrashed(node, delayMs, () => this.#deliver(node, input));
     else this.#deliver(node, input);
   }
 
@@ -164,7 +165,7 @@ export class CoreCluster {
     const { realLog } = disk;
     if (realLog === undefined)
       for (let remaining = Math.min(survivingWriteCount, disk.pendingCount); remaining > 0; remaining--)
-        this.#persistOldestWrite(node);
+        this.syncs.persistOldestWrite(node);
     else {
       realLog.cutPower(disk.listPendingUpTo(Infinity));
       this.checker.checkPersisted(node, syncModelAfterPowerCut(node, realLog, this.checker));
@@ -283,15 +284,6 @@ export class CoreCluster {
     this.#finishTurn(node, false);
   }
 
-  /** Makes the oldest `count` writes of a disk durable. */
-  persist(node: Replica, count: number): void {
-    const { oldestPending, pendingCount } = node.disk;
-    const persistedCount = Math.min(count, pendingCount);
-    if (oldestPending === undefined || persistedCount === 0) return;
-    for (let remaining = persistedCount; remaining > 0; remaining--) this.#persistOldestWrite(node);
-    this.runTurn(node, [{ kind: 'persisted', seq: oldestPending.seq + persistedCount - 1 }]);
-  }
-
   /** Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later. */
   setClockRate(node: Replica, rate: number): void {
     node.clock.setRate(rate, this.time.nowMs);
@@ -302,23 +294,6 @@ export class CoreCluster {
   unfreezeTimer(node: Replica): void {
     node.isTimerFrozen = false;
     this.#scheduleTimer(node);
-  }
-
-  /** Begins a sync of all pending writes of a node, if its disk works and is idle. */
-  startSync(node: Replica): void {
-    const { disk, syncSpeed } = node;
-    const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasDiskFailed;
-    if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
-    node.isSyncing = true;
-    const delayMs = syncSpeed.latencyMsMin + syncSpeed.jitterMs * this.#random.fraction();
-    const { submittedSeq } = disk;
-    this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
-  }
-
-  /** Ends a disk stall, so that syncs complete again. */
-  unblockDisk(node: Replica): void {
-    node.isDiskStalled = false;
-    this.startSync(node);
   }
 
   /** Registers a request and returns its id. */
@@ -337,7 +312,7 @@ export class CoreCluster {
   }
 
   /** Calls `callback` after a delay, unless the node crashes first. Returns the time at which the call is due. */
-  #scheduleUnlessCrashed(node: Replica, delayMs: number, callback: () => void): number {
+  scheduleUnlessCrashed(node: Replica, delayMs: number, callback: () => void): number {
     const { bootId } = node;
     return this.time.schedule(delayMs, () => {
       if (node.raft !== undefined && node.bootId === bootId) callback();
@@ -350,7 +325,7 @@ export class CoreCluster {
       node.inbox.push(input);
       if (node.isTurnScheduled || node.isPaused) return;
       node.isTurnScheduled = true;
-      this.#scheduleUnlessCrashed(node, this.plan.inputBatchDelayMsMax * this.#random.fraction(), () => {
+      this.scheduleUnlessCrashed(node, this.plan.inputBatchDelayMsMax * this.#random.fraction(), () => {
         node.isTurnScheduled = false;
         if (!node.isPaused) this.#processInbox(node);
       });
@@ -403,7 +378,7 @@ export class CoreCluster {
     const delayMs = Math.max(0, node.clock.toTrueTime(deadlineMs) - this.time.nowMs);
     const lateMs = this.timerDelayMsMax * node.timerLatenessFraction;
     if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
-    node.tickAtMs = this.#scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
+    node.tickAtMs = this.scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
   }
 
   /** Executes all output of a core, and checks the core's state if that state may have changed. */
@@ -445,7 +420,7 @@ export class CoreCluster {
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
     for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
-    if (write !== undefined) this.#persistPending(node);
+    if (write !== undefined) for (const report of this.syncs.persistPending(node)) this.#step(node, report, true);
     if (node.persistedSeq >= node.disk.submittedSeq) this.#applyUpTo(node, node.disk.submittedSeq);
     return true;
   }
@@ -502,61 +477,6 @@ export class CoreCluster {
     node.pendingRequestIds.delete(outcome.id);
     this.#hooks?.onOutcome(node, outcome);
     this.requests.recordOutcome(node.id, outcome, (index) => this.checker.getProposalId(index));
-  }
-
-  /** Makes the pending writes durable: immediately if the disk has no latency, and otherwise by starting a sync. */
-  #persistPending(node: Replica): void {
-    const isInstant = node.syncSpeed.latencyMsMin + node.syncSpeed.jitterMs === 0;
-    if (!isInstant || node.isSyncing || node.isDiskStalled || node.shouldFailNextSync || node.isPaused)
-      return this.startSync(node);
-    for (const report of this.#flush(node, node.disk.submittedSeq)) this.#step(node, report, true);
-  }
-
-  /** Completes a sync of all writes up to `seq`. */
-  #finishSync(node: Replica, seq: number): void {
-    node.isSyncing = false;
-    if (node.isDiskStalled) return;
-    if (node.shouldFailNextSync) {
-      node.hasDiskFailed = true;
-      node.shouldFailNextSync = false;
-      node.disk.realLog?.failSync(node.disk.listPendingUpTo(seq));
-      this.traceLine(() => `the disk of n${node.id} fails`);
-      return this.#deliver(node, { kind: 'persistFailed' });
-    }
-    const reports = this.#flush(node, seq);
-    this.startSync(node);
-    // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the `persisted` input
-    // of that sync covers this one as well. Otherwise, the input is delivered after a delay.
-    const isLate = this.delayedSyncReportChance > 0 && this.#random.chance(this.delayedSyncReportChance);
-    for (const report of reports)
-      if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
-      else if (!node.isSyncing)
-        this.enqueueInput(node, report, 1 + this.#random.fraction() * this.plan.raft.electionMs);
-  }
-
-  /**
-   * Makes all writes up to `seq` durable, or schedules a retry if the disk is full. Returns the inputs that report the result to
-   * the core.
-   */
-  #flush(node: Replica, seq: number): readonly Input[] {
-    const { disk } = node;
-    const wasDiskFull = node.isDiskFull;
-    node.isDiskFull = disk.realLog?.write(disk.listPendingUpTo(seq)) === false;
-    if (node.isDiskFull || wasDiskFull) this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
-    if (node.isDiskFull) {
-      node.isSyncing = true;
-      this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () => this.#finishSync(node, disk.submittedSeq));
-      return [{ kind: 'exhaustion', isOutOfResources: true }];
-    }
-    for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)
-      this.#persistOldestWrite(node);
-    if (disk.realLog?.shouldCheckRecovery === true) compareLogs(node, disk.realLog.recoverFromDiskCopy());
-    const persisted: Input = { kind: 'persisted', seq };
-    return wasDiskFull ? [{ kind: 'exhaustion', isOutOfResources: false }, persisted] : [persisted];
-  }
-
-  #persistOldestWrite(node: Replica): void {
-    this.checker.checkPersisted(node, node.disk.syncOldest());
   }
 
   /** Applies the entries and snapshots whose writes are durable now. */

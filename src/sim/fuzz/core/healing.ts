@@ -39,7 +39,7 @@ export function heal(cluster: CoreCluster): void {
 function endFaults(cluster: CoreCluster, random: Random): void {
   cluster.network.lowerHintChance = 0;
   cluster.timerDelayMsMax = 0;
-  cluster.delayedSyncReportChance = 0;
+  cluster.syncs.delayedSyncReportChance = 0;
   for (const link of cluster.network.links) link.heal(LINK_LATENCY_MS_MIN, LINK_JITTER_MS);
   for (const node of cluster.nodes) {
     cluster.setClockRate(node, 1);
@@ -49,7 +49,7 @@ function endFaults(cluster: CoreCluster, random: Random): void {
     node.disk.realLog?.setFreeSpace(Infinity);
     cluster.resume(node, false);
     if (node.hasDiskFailed) cluster.crash(node, random.int(0, node.disk.pendingCount));
-    cluster.startSync(node);
+    cluster.syncs.startSync(node);
   }
 }
 

@@ -68,8 +68,8 @@ export const NODE_FAULTS: Readonly<
     return `some disks take up to ${Math.round(syncSpeed.latencyMsMin + syncSpeed.jitterMs)} ms`;
   },
   'late sync reports': ({ cluster, random }) => {
-    cluster.delayedSyncReportChance = random.fraction() * 0.8;
-    return `${Math.round(cluster.delayedSyncReportChance * 100)} % of completed syncs are reported only with the next sync`;
+    cluster.syncs.delayedSyncReportChance = random.fraction() * 0.8;
+    return `${Math.round(cluster.syncs.delayedSyncReportChance * 100)} % of completed syncs are reported only with the next sync`;
   },
   'slow disk': (fault) => {
     const nodes = fault.pickNodes(0.4);
@@ -87,7 +87,7 @@ export const NODE_FAULTS: Readonly<
     const node = fault.pickVictim();
     const durationMs = fault.pickDurationMs(6);
     node.isDiskStalled = true;
-    fault.after(durationMs, () => fault.cluster.unblockDisk(node));
+    fault.after(durationMs, () => fault.cluster.syncs.unblockDisk(node));
     return `stall the disk of n${node.id} for ${Math.round(durationMs)} ms`;
   },
   /** Makes the next disk sync of a node fail. The node is restarted later with a working disk. */

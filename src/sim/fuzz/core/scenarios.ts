@@ -80,9 +80,9 @@ class ScenarioPlayer {
     compact: (node) => this.#context.cluster.compact(node, 0),
     stallDisk: (node) => {
       node.isDiskStalled = true;
-      this.#activeFaults.push({ node, kind: 'other', undo: () => this.#context.cluster.unblockDisk(node) });
+      this.#activeFaults.push({ node, kind: 'other', undo: () => this.#context.cluster.syncs.unblockDisk(node) });
     },
-    resumeDisk: (node) => this.#context.cluster.unblockDisk(node),
+    resumeDisk: (node) => this.#context.cluster.syncs.unblockDisk(node),
     slowClock: (node) => this.#setClockDrift(node, -1),
     fastClock: (node) => this.#setClockDrift(node, 1),
   };
