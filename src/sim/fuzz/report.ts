@@ -5,7 +5,6 @@
 
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { FaultSchedule, InjectedFault } from './fault-schedule.ts';
-import type { MutantRegistry } from '../engine/host.ts';
 import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
@@ -33,8 +32,9 @@ export const PROFILES = [
 ] as const;
 
 export type ProfileName = (typeof PROFILES)[number];
+export type CoreProfile = 'core' | 'log' | 'paper-core';
 /** The profiles that run complete nodes. */
-export type NodeProfile = Exclude<ProfileName, 'core' | 'log' | 'paper-core'>;
+export type NodeProfile = Exclude<ProfileName, CoreProfile>;
 
 export interface RunOptions {
   readonly seed: number;
@@ -173,6 +173,3 @@ export function executeRun(
   };
   return { report, failure };
 }
-
-/** Runs one seed. A violation is returned in the result, not thrown. */
-export type RunSeed = (options: RunOptions, mutants: MutantRegistry) => RunResult;

@@ -1,11 +1,10 @@
 /** Runs one seed or a batch of seeds of a profile, and shrinks a failing run. */
-import { runCore, runLog, runPaperCore } from './core/run.ts';
+import { runCores } from './core/run.ts';
 import type { ProfileName, RunFailure, RunOptions, RunResult } from './report.ts';
 import type { SeedRange } from './seeds.ts';
 import { type ShrinkResult, shrink } from './shrink.ts';
-import { createSeedRunner } from './simulation.ts';
+import { Simulation } from './simulation.ts';
 import { EMPTY_TOTALS, type Totals, addTotals, createTotals } from './totals.ts';
-import { mutantRegistry } from '../mutants/index.ts';
 
 /** One in this many seeds runs twice, and both runs must have the same events. */
 export const RERUN_EVERY = 20;
@@ -22,12 +21,10 @@ export interface Batch {
   readonly stopsAtFailure: boolean;
 }
 
-/** Runs one seed. Throws only if the options name an unknown mutant. */
+/** Runs one seed. A violation is returned in the result. Throws only if the options name an unknown mutant. */
 export function simulate(profile: ProfileName, options: RunOptions): RunResult {
-  if (profile === 'core') return runCore(options, mutantRegistry);
-  if (profile === 'log') return runLog(options, mutantRegistry);
-  if (profile === 'paper-core') return runPaperCore(options, mutantRegistry);
-  return createSeedRunner(profile)(options, mutantRegistry);
+  const hasOnlyCores = profile === 'core' || profile === 'log' || profile === 'paper-core';
+  return hasOnlyCores ? runCores(profile, options) : new Simulation(profile, options).run();
 }
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */

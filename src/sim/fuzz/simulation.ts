@@ -12,14 +12,15 @@ import { listMembers } from '../../raft/membership.ts';
 import { ResponseChecker } from './responses.ts';
 import { type RunPlan, generateRunPlan } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
-import type { HostResult, NodeHost, SimNodeSettings } from '../engine/host.ts';
+import type { HostResult, SimNodeSettings } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
+import { mutantRegistry } from '../mutants/index.ts';
 import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
 import { checkRecovery } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
 import { LOSS_PATH, OUTAGE_PATH, listLossSituations } from './outage.ts';
-import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, type RunSeed, executeRun } from './report.ts';
+import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, executeRun } from './report.ts';
 import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './availability.ts';
@@ -42,17 +43,8 @@ const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
 type RunningNodeResult = Extract<HostResult, { readonly kind: 'up' }>;
 type StoppedNodeResult = Extract<HostResult, { readonly kind: 'down' }>;
 
-/** Returns the function that runs a seed of this profile. */
-export function createSeedRunner(profile: NodeProfile): RunSeed {
-  return (options, mutantRegistry) => {
-    const plan = generateRunPlan(profile, options.seed, options.mutantName);
-    const host = new InProcessHost({ seed: plan.nodeSettings.seed, mutantRegistry });
-    return new Simulation(profile, options, plan, host).run();
-  };
-}
-
 /** Executes one run. It runs the phases in order, and checks the invariants after every turn. */
-class Simulation implements RunState, SchedulerObserver {
+export class Simulation implements RunState, SchedulerObserver {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
   readonly supervisor: Supervisor;
@@ -78,7 +70,8 @@ class Simulation implements RunState, SchedulerObserver {
   #hasLostData = false;
   #nextClientTickMs = Infinity;
 
-  constructor(profile: NodeProfile, options: RunOptions, plan: RunPlan, host: NodeHost) {
+  constructor(profile: NodeProfile, options: RunOptions) {
+    const plan = generateRunPlan(profile, options.seed, options.mutantName);
     this.profile = profile;
     this.options = options;
     this.plan = plan;
@@ -94,10 +87,9 @@ class Simulation implements RunState, SchedulerObserver {
     const scheduler = new Scheduler({
       ...plan,
       ...options,
-      nodeSettings,
       getRaftOverrides,
       quality,
-      host,
+      host: new InProcessHost({ seed, mutantRegistry }),
       observer: this,
     });
     this.scheduler = scheduler;

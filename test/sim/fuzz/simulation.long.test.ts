@@ -1,11 +1,10 @@
 /** Tests the simulator that runs complete nodes, not only their Raft cores. The corpus tests run many more seeds. */
 import { describe, expect, test } from 'vitest';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
-import { createSeedRunner } from '../../../src/sim/fuzz/simulation.ts';
+import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
 
 function runSeed(seed: number, omittedFaults: readonly number[] = []): RunResult {
-  return createSeedRunner('full')({ seed, omittedFaults: new Set(omittedFaults) }, mutantRegistry);
+  return simulate('full', { seed, omittedFaults: new Set(omittedFaults) });
 }
 
 /** This seed gives a short run with many kinds of faults. */
@@ -26,7 +25,7 @@ describe('a run', () => {
 
   test('has the same result with and without a trace', () => {
     const lines: string[] = [];
-    const traced = createSeedRunner('full')({ seed: SEED, trace: (line) => void lines.push(line) }, mutantRegistry);
+    const traced = simulate('full', { seed: SEED, trace: (line) => void lines.push(line) });
     expect(traced).toEqual(baseline);
     expect(lines.length).toBeGreaterThan(100);
   });
@@ -45,13 +44,13 @@ describe('a run', () => {
 describe('a run detects nodes that', () => {
   test.each(['truncates-on-every-append', 'commits-without-majority'])('have the injected bug %s', (mutantName) => {
     const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
-      (seed) => createSeedRunner('full')({ seed, mutantName }, mutantRegistry).failure !== undefined,
+      (seed) => simulate('full', { seed, mutantName }).failure !== undefined,
     );
     expect(hasFailed).toBe(true);
   });
 
   test('have an injected bug, and reports the faults that led to the violation', () => {
-    const { failure } = createSeedRunner('full')({ seed: 1, mutantName: 'commits-without-majority' }, mutantRegistry);
+    const { failure } = simulate('full', { seed: 1, mutantName: 'commits-without-majority' });
     expect(failure).toMatchObject({ invariant: expect.stringMatching(/^[a-z]+/), atMs: expect.any(Number) });
     const numbers = (failure?.script ?? []).map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));

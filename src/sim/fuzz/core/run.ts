@@ -2,8 +2,8 @@
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
 import { FaultSchedule } from '../fault-schedule.ts';
-import type { MutantRegistry } from '../../engine/host.ts';
-import { type RunOptions, type RunResult, type RunSeed, executeRun } from '../report.ts';
+import { mutantRegistry } from '../../mutants/index.ts';
+import { type CoreProfile, type RunOptions, type RunResult, executeRun } from '../report.ts';
 import { Clients } from './clients.ts';
 import { heal } from './healing.ts';
 import { LINK_FAULTS } from './link-faults.ts';
@@ -21,26 +21,17 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
   scenario: playScenario,
 };
 
-/** Runs one seed of the profile `core`; see {@link RunSeed}. Half a minute of virtual time takes tens of real milliseconds. */
-export const runCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
-  runPlan(generateCorePlan(options.seed), options, mutants);
-
-/** Runs one seed of the profile `log`, which is like `core` but uses the production log store on simulated disks. */
-export const runLog: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
-  runPlan(generateLogPlan(options.seed), options, mutants);
-
-/**
- * Runs one seed of the profile `paper-core`, which is like `core` but runs elections without the extensions to the Raft paper.
- */
-export const runPaperCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult => {
-  const plan = generateCorePlan(options.seed, `paper-core/${options.seed}`);
-  const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, mutants);
-  return { ...result, report: { ...result.report, profile: 'paper-core' } };
-};
+/** Runs one seed of a profile that has only cores. Half a minute of virtual time takes tens of real milliseconds. */
+export function runCores(profile: CoreProfile, options: RunOptions): RunResult {
+  if (profile === 'log') return runPlan(profile, generateLogPlan(options.seed), options);
+  const plan = generateCorePlan(options.seed, `${profile}/${options.seed}`);
+  const raft = profile === 'paper-core' ? { ...plan.raft, ...WITHOUT_EXTENSIONS } : plan.raft;
+  return runPlan(profile, { ...plan, raft }, options);
+}
 
 /** Runs a plan, which may be generated from a seed or modified by the caller. */
-export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegistry): RunResult {
-  const cluster = new CoreCluster(plan, mutants(options.mutantName), options.trace);
+export function runPlan(profile: CoreProfile, plan: CorePlan, options: RunOptions): RunResult {
+  const cluster = new CoreCluster(plan, mutantRegistry(options.mutantName), options.trace);
   const { time, paths, requests } = cluster;
   const faultSchedule = new FaultSchedule(time);
   faultSchedule.scheduleFaults(plan.faults, options.omittedFaults, ({ number, kind }) => {
@@ -50,14 +41,7 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
     if (description !== undefined) cluster.traceLine(() => `#${number} ${description}`);
     return description;
   });
-  const runState = {
-    profile: plan.segmentBytesMax === undefined ? 'core' : 'log',
-    seed: plan.seed,
-    time,
-    operations: requests.counts,
-    faultSchedule,
-    paths,
-  } as const;
+  const runState = { profile, seed: plan.seed, time, operations: requests.counts, faultSchedule, paths };
   return executeRun(runState, () => {
     const clients = new Clients(cluster);
     while (time.runNext(plan.faultPhaseMs));

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
-import { runLog } from '../../../../src/sim/fuzz/core/run.ts';
+import { simulate } from '../../../../src/sim/fuzz/run-seeds.ts';
 import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { compareLogs, syncModelAfterPowerCut } from '../../../../src/sim/fuzz/core/recovery-check.ts';
@@ -184,12 +184,12 @@ describe('the comparison with the model detects a log', () => {
   });
 });
 
-describe('runLog()', () => {
+describe('the profile log', () => {
   it('is deterministic, and finds no violation if no bug is injected', { timeout: 180_000 }, () => {
     for (let seed = 1; seed <= scaleIterations(30); seed++) {
-      const { report, failure } = runLog({ seed }, mutantRegistry);
+      const { report, failure } = simulate('log', { seed });
       expect(failure, `seed ${seed}`).toBeUndefined();
-      if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
+      if (seed === 1) expect(simulate('log', { seed }).report, `seed ${seed}`).toEqual(report);
     }
   });
 
@@ -199,6 +199,6 @@ describe('runLog()', () => {
     ['directory-without-sync', 1],
   ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (mutantName, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
-    expect(seeds.some((seed) => runLog({ seed, mutantName }, mutantRegistry).failure !== undefined)).toBe(true);
+    expect(seeds.some((seed) => simulate('log', { seed, mutantName }).failure !== undefined)).toBe(true);
   });
 });

@@ -3,9 +3,9 @@
  * bugs.
  */
 import { describe, expect, it } from 'vitest';
-import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { type CorePlan, generateCorePlan } from '../../../../src/sim/fuzz/core/plan.ts';
-import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
+import { runPlan } from '../../../../src/sim/fuzz/core/run.ts';
+import { simulate } from '../../../../src/sim/fuzz/run-seeds.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 
 const SEED_COUNT = 5;
@@ -17,17 +17,17 @@ const PATHS_MIN = 100;
 const TIMEOUT_MS = 180_000;
 
 function runSeed(seed: number, omittedFaults: readonly number[] = []): RunResult {
-  return runCore({ seed, omittedFaults: new Set(omittedFaults) }, mutantRegistry);
+  return simulate('core', { seed, omittedFaults: new Set(omittedFaults) });
 }
 
 /** Runs a seed, and returns the numbers of the faults that its trace reports as injected. */
 function listInjectedFaults(seed: number, omittedFaults: readonly number[]): readonly number[] {
   const lines: string[] = [];
-  runCore({ seed, omittedFaults: new Set(omittedFaults), trace: (line) => void lines.push(line) }, mutantRegistry);
+  simulate('core', { seed, omittedFaults: new Set(omittedFaults), trace: (line) => void lines.push(line) });
   return lines.flatMap((line) => /^ *[\d.]+ +#(\d+) /.exec(line)?.[1] ?? []).map(Number);
 }
 
-describe('runCore()', () => {
+describe('the profile core', () => {
   it(
     `is deterministic, and finds no violation in the correct core: seeds 1 to ${SEED_COUNT}`,
     () => {
@@ -68,10 +68,7 @@ describe('runCore()', () => {
 
   it('traces each event as a line', () => {
     const lines: string[] = [];
-    runCore(
-      { seed: 3, mutantName: 'commits-without-majority', trace: (line) => void lines.push(line) },
-      mutantRegistry,
-    );
+    simulate('core', { seed: 3, mutantName: 'commits-without-majority', trace: (line) => void lines.push(line) });
     expect(lines.some((line) => line.includes('⇒ leader in term 1: won term 1'))).toBe(true);
     expect(lines.every((line) => /^ *\d+\.\d{3} {2}\S/.test(line))).toBe(true);
   });
@@ -91,7 +88,7 @@ describe('the simulator finds injected bugs', () => {
     'the bug %s violates "%s"',
     (mutantName, invariant) => {
       for (let seed = 1; seed <= 60; seed++) {
-        const { failure } = runCore({ seed, mutantName }, mutantRegistry);
+        const { failure } = simulate('core', { seed, mutantName });
         if (failure === undefined) continue;
         expect(failure.invariant, `seed ${seed}: ${failure.message}`).toBe(invariant);
         return;
@@ -122,7 +119,7 @@ function createLeasePlan(seed: number, leaseDrift: number): CorePlan {
 }
 
 function findFailure(seed: number, drift: number): string | undefined {
-  return runPlan(createLeasePlan(seed, drift), { seed }, mutantRegistry).failure?.invariant;
+  return runPlan('core', createLeasePlan(seed, drift), { seed }).failure?.invariant;
 }
 
 describe('lease reads', () => {
