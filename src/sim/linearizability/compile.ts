@@ -94,7 +94,7 @@ export function compileHistory(history: readonly Operation[], initialState: Init
       signature: isCertain ? -1 : internSignature(instructions, signatures),
     };
   });
-  const operations = removeUselessOperations(drafts).toSorted((a, b) => a.start - b.start);
+  const operations = removeUselessOperations(drafts, idTable).toSorted((a, b) => a.start - b.start);
   const positionCount = replaceTimes(operations);
   const { keys, values } = idTable;
   const initialValueIds = keys.map((_, key) =>
@@ -151,10 +151,9 @@ function internSignature(instructions: readonly Instruction[], signatures: Map<s
     (instruction) =>
       `${instruction.kind} ${instruction.valueId} ${instruction.kind === 'writeIfEqual' ? instruction.expectedValueId : ''}`,
   );
-  const signature = signatures.get(text.join());
-  if (signature !== undefined) return signature;
-  signatures.set(text.join(), signatures.size);
-  return signatures.size - 1;
+  const signature = signatures.get(text.join()) ?? signatures.size;
+  signatures.set(text.join(), signature);
+  return signature;
 }
 
 /** Assigns ids to keys, and to the values of each key. */
@@ -232,11 +231,12 @@ export class ValueUsage {
   /** For each value id, the number of operations that may write it. */
   readonly #writeCounts: Int32Array;
 
-  constructor(counts: { readonly valueCount: number; readonly keyCount: number }) {
-    this.#expectEqualCounts = new Int32Array(counts.valueCount);
-    this.#dependentCounts = new Int32Array(counts.valueCount);
-    this.#expectNotEqualCounts = new Int32Array(counts.keyCount);
-    this.#writeCounts = new Int32Array(counts.valueCount);
+  constructor(operations: readonly CompiledOperation[], valueCount: number, keyCount: number) {
+    this.#expectEqualCounts = new Int32Array(valueCount);
+    this.#dependentCounts = new Int32Array(valueCount);
+    this.#expectNotEqualCounts = new Int32Array(keyCount);
+    this.#writeCounts = new Int32Array(valueCount);
+    for (const { instructions } of operations) this.updateCounts(instructions, 1);
   }
 
   /** Adds instructions to the counts if `delta` is 1, and removes them if it is -1. */
@@ -307,10 +307,10 @@ function getCount(table: Int32Array, index: number): number {
 const REMOVAL_ROUNDS_MAX = 8;
 
 /** Removes the uncertain operations whose writes no other operation depends on, so that the search never tries them. */
-function removeUselessOperations(drafts: readonly DraftOperation[]): readonly DraftOperation[] {
+function removeUselessOperations(drafts: readonly DraftOperation[], idTable: IdTable): readonly DraftOperation[] {
   if (drafts.every(({ isCertain }) => isCertain)) return drafts;
   let keptOperations = drafts;
-  const valueUsage = countValueUsage(keptOperations);
+  const valueUsage = new ValueUsage(drafts, idTable.values.length, idTable.keys.length);
   for (let round = 0; round < REMOVAL_ROUNDS_MAX; round++) {
     const usefulOperations = keptOperations.filter(({ instructions, isCertain }) => {
       const isKept = isCertain || valueUsage.isUseful(instructions);
@@ -321,22 +321,4 @@ function removeUselessOperations(drafts: readonly DraftOperation[]): readonly Dr
     keptOperations = usefulOperations;
   }
   return keptOperations;
-}
-
-export function countValueUsage(operations: readonly { readonly instructions: readonly Instruction[] }[]): ValueUsage {
-  let valueCount = 0;
-  let keyCount = 0;
-  for (const { instructions } of operations) {
-    for (const instruction of instructions) {
-      valueCount = Math.max(
-        valueCount,
-        instruction.valueId + 1,
-        instruction.kind === 'writeIfEqual' ? instruction.expectedValueId + 1 : 0,
-      );
-      keyCount = Math.max(keyCount, instruction.key + 1);
-    }
-  }
-  const valueUsage = new ValueUsage({ valueCount, keyCount });
-  for (const { instructions } of operations) valueUsage.updateCounts(instructions, 1);
-  return valueUsage;
 }

@@ -2,7 +2,7 @@
  * Explains why a history is not linearizable. An explanation shows a few operations that prove the violation, and why no order of
  * them is valid. This code runs only after a check has found a violation.
  */
-import { unreachable } from '../../lib/assert.ts';
+import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { type InitialState, compileHistory, type CompiledHistory } from './compile.ts';
 import { findDeadEnd } from './search.ts';
@@ -105,10 +105,8 @@ function findUnexplainedValue(
       const [writer] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
       const writerCandidates = writer === undefined ? [] : [{ original: writer, weakened: writer }];
       const shownCandidates = [candidate, ...writerCandidates].toSorted((a, b) => byStart(a.original, b.original));
-      const [readerNumber, writerNumber] = [
-        shownCandidates.indexOf(candidate) + 1,
-        shownCandidates.length - shownCandidates.indexOf(candidate),
-      ];
+      const readerNumber = shownCandidates.indexOf(candidate) + 1;
+      const writerNumber = shownCandidates.length - shownCandidates.indexOf(candidate);
       const readText = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
       return {
         lines: shownCandidates.map(createLine),
@@ -160,7 +158,9 @@ function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
     return `#${candidates.findIndex(({ weakened }) => weakened === operation) + 1}`;
   };
   const formatLineNumbers = (indexes: readonly number[]): string => indexes.map(formatLineNumber).join(', ');
-  const currentValues = decodeCurrentValues(compiled, deadEnd.currentValueIds);
+  const currentValues = new Map(
+    deadEnd.currentValueIds.map((id, key) => [at(compiled.keys, key), compiled.values[id]]),
+  );
   const orderText =
     deadEnd.order.length === 0 ? 'First' : `The longest valid prefix is ${formatLineNumbers(deadEnd.order)}. Next`;
   const [firstEligible, ...otherEligible] = deadEnd.eligibleIndexes;
@@ -174,13 +174,6 @@ function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
       : `one of ${formatLineNumbers(deadEnd.eligibleIndexes)}`;
   const initialStateText = initialState === 'unknown' ? '. This holds for any initial values' : '';
   return `No order fits. ${orderText} must be ${nextText}, but ${contradictions.join('; ')}${initialStateText}`;
-}
-
-function decodeCurrentValues(
-  { keys, values }: CompiledHistory,
-  currentPairs: readonly number[],
-): Map<string, string | undefined> {
-  return new Map(currentPairs.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
 /** Describes how the response of the compiled operation at `index` contradicts the current values of the keys. */

@@ -21,8 +21,7 @@ import {
   type InitialState,
   compileHistory,
   type Instruction,
-  type ValueUsage,
-  countValueUsage,
+  ValueUsage,
   type CompiledOperation,
   type CompiledHistory,
   UNKNOWN_VALUE_ID,
@@ -105,14 +104,14 @@ class Search {
   deepestDeadEnd: DeadEnd = { order: [], eligibleIndexes: [], currentValueIds: [] };
 
   constructor(
-    { operations, initialValueIds, positionCount }: CompiledHistory,
+    { keys, values, operations, initialValueIds, positionCount }: CompiledHistory,
     limits: SearchLimits,
     isExhaustive: boolean,
   ) {
     this.#operations = operations;
     this.#limits = limits;
     this.#isExhaustive = isExhaustive;
-    this.#valueUsage = countValueUsage(operations);
+    this.#valueUsage = new ValueUsage(operations, values.length, keys.length);
     this.#remainingOperations = new RemainingOperations(operations, positionCount);
     this.#currentValueIds = Int32Array.from(initialValueIds);
     this.#failedStates = new FailedStateCache(this.#currentValueIds, operations.length);
@@ -226,8 +225,7 @@ class Search {
     }
     this.#linearize(index, operation);
     if (this.#isExhaustive || !this.#hasLostNeededValue(undoStart)) return true;
-    this.#undoLinearize();
-    this.#revert(undoStart);
+    this.#undoOperation(undoStart);
     return false;
   }
 

@@ -50,14 +50,14 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'directory-without-sync',
     'A new file is synced, but not its directory, so that a power cut removes the file.',
-    { wrapFileSystem: (fs) => withoutDirectorySync(fs) },
+    { wrapFileSystem: (fs) => ({ ...createPassthrough(fs), syncDirectory: () => undefined }) },
   ),
   // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are written
   // from there.
   defineMutant(
     'truncates-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
-    { wrapFileSystem: (fs) => withTruncationAtDamage(fs) },
+    { wrapFileSystem: withTruncationAtDamage },
   ),
   // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
   defineMutant(
@@ -87,9 +87,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'applies-retries-twice',
     'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
-    {
-      prepareRequest: (request) => withoutSession(request),
-    },
+    { prepareRequest: withoutSession },
   ),
 ];
 
@@ -139,11 +137,6 @@ function withoutFileSync(fs: FileSystem, shouldSkipSync: (path: string) => boole
       return shouldSkipSync(path) ? withoutSync(file) : file;
     },
   };
-}
-
-/** Wraps a file system so that it ignores syncs of directories. */
-function withoutDirectorySync(fs: FileSystem): FileSystem {
-  return { ...createPassthrough(fs), syncDirectory: () => undefined };
 }
 
 function createPassthrough(fs: FileSystem): FileSystem {
