@@ -32,6 +32,7 @@ import type { Input } from '../../src/raft/messages.ts';
 import type { Rules } from '../../src/raft/rules.ts';
 import { type InitialDisk, RaftNetwork } from './raft-network.ts';
 import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
+import type { ModelDisk } from '../../src/sim/fuzz/core/disk.ts';
 import { isDefiniteRejection } from '../../src/sim/fuzz/core/requests.ts';
 import {
   parseMemberChange,
@@ -206,7 +207,7 @@ class CoreCommands implements ScriptCluster<Packet> {
         ? 'unnoticed'
         : 'noticed';
     const after = Number(getOption(args, 'after'));
-    node.disk.damage(after, damageKind);
+    damageDisk(node.disk, after, damageKind);
     if (!args.includes('reverted')) return;
     const initialLog = defined(this.#initialLogs.get(parseId(args[0])), 'initial log of the node');
     node.disk.hardState = { ...node.disk.hardState, commit: Math.min(node.disk.hardState.commit, after) };
@@ -239,4 +240,16 @@ function findCoreMismatch(node: Replica, expected: readonly string[]): string | 
     }),
     expected,
   );
+}
+
+/**
+ * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows the last index that its log had before the loss.
+ * In mode `unknown-size`, it knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
+ */
+function damageDisk(disk: ModelDisk, lastKeptIndex: number, mode: 'noticed' | 'unknown-size' | 'unnoticed'): void {
+  const { lastIndex, lastHash } = disk.log;
+  const lost = { index: mode === 'unknown-size' ? Infinity : lastIndex, term: disk.hardState.term };
+  disk.actualLoss = { ...lost, last: lastIndex, hash: lastHash };
+  if (mode !== 'unnoticed') disk.lostLog = lost;
+  disk.log.truncateAfter(lastKeptIndex);
 }

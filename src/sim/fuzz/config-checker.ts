@@ -119,10 +119,7 @@ function formatConfig(config: Config): string {
 }
 
 /** Whether a majority of the voters agrees, and in a joint configuration also a majority of the old voters (§6). */
-export function isQuorum(
-  { voters, outgoing }: Pick<Config, 'voters' | 'outgoing'>,
-  agrees: (id: NodeId) => boolean,
-): boolean {
+export function isQuorum({ voters, outgoing }: VoterConfig, agrees: (id: NodeId) => boolean): boolean {
   return isMajority(voters, agrees) && (outgoing.length === 0 || isMajority(outgoing, agrees));
 }
 

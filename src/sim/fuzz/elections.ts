@@ -50,7 +50,7 @@ export class ElectionChecker {
   }
 }
 
-/** Formats a set of nodes as `n1 n2`, or as `nobody` if it is empty. */
-export function formatNodes(nodes: ReadonlySet<NodeId>): string {
-  return [...nodes].map((id) => `n${id}`).join(' ') || 'nobody';
+/** Formats nodes as `n1 n2`, or as `nobody` if there are none. */
+export function formatNodes(nodes: Iterable<NodeId | { readonly id: NodeId }>): string {
+  return [...nodes].map((node) => `n${typeof node === 'number' ? node : node.id}`).join(' ') || 'nobody';
 }

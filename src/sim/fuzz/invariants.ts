@@ -114,7 +114,10 @@ export class InvariantChecker {
       return;
     }
     this.#checkIndexOrder(tracked, observation);
-    this.#checkMonotonic(tracked, previous, observation.raft);
+    // The term and vote are also compared with their durable values from before a restart.
+    const { durableTerm, durableVote } = tracked;
+    checkMonotonic({ id: node, term: durableTerm, vote: durableVote, commit: 0, applied: 0 }, observation.raft);
+    if (previous !== undefined) checkMonotonic(previous.raft, observation.raft);
     const wasLeader = previous !== undefined && isStillLeader(previous.raft, observation.raft);
     if (wasLeader) this.#checkAppendOnly(tracked, observation);
     if (previous === undefined) this.#checkRecoveredLog(tracked, observation);
@@ -190,19 +193,6 @@ export class InvariantChecker {
       `n${tracked.id} has first ${raft.first}, snapshot ${snapshotIndex}, applied ${raft.applied}, commit ${raft.commit}, ` +
         `durable ${raft.durable}, last ${raft.last.index}@${raft.last.term}, term ${raft.term}`,
     );
-  }
-
-  /**
-   * Checks that the term, the commit index and the applied index never decrease. The term and vote are also compared with their
-   * durable values from before a restart.
-   */
-  #checkMonotonic(
-    { id, durableTerm, durableVote }: TrackedNode,
-    previous: Observation | undefined,
-    current: RaftStatus,
-  ): void {
-    checkMonotonic({ id, term: durableTerm, vote: durableVote, commit: 0, applied: 0 }, current);
-    if (previous !== undefined) checkMonotonic(previous.raft, current);
   }
 
   /**

@@ -30,13 +30,15 @@ const ADD_REQUESTS_MAX = 4;
 /** The maximum number of writes that a leader receives while it is isolated. */
 const ISOLATED_WRITES_MAX = 30;
 
+type Injectors<K extends FaultKind> = Readonly<Record<K, InjectFault>>;
+
 export class Nemesis {
   readonly diskFaults: DiskFaults;
   readonly schedule: FaultSchedule;
   readonly #target: FaultTarget;
   /** Callbacks that wait for a node to truncate its log. Each truncation triggers one of them. */
   readonly #truncationCallbacks: ((id: NodeId) => void)[] = [];
-  readonly #injectors: Readonly<Record<FaultKind, InjectFault>>;
+  readonly #injectors: Injectors<FaultKind>;
 
   constructor(target: FaultTarget) {
     this.#target = target;
@@ -103,11 +105,8 @@ export class Nemesis {
     return random.chance(0.4) && scheduler.leader !== 0 ? scheduler.leader : randomNode;
   }
 
-  #createLinkFaults(): Readonly<
-    Record<
-      'partition' | 'flappingPartition' | 'lossyLinks' | 'stalledLinks' | 'reconnect' | 'failLeaders' | 'isolateLeader',
-      InjectFault
-    >
+  #createLinkFaults(): Injectors<
+    'partition' | 'flappingPartition' | 'lossyLinks' | 'stalledLinks' | 'reconnect' | 'failLeaders' | 'isolateLeader'
   > {
     const { plan, scheduler } = this.#target;
     const { network } = scheduler;
@@ -217,11 +216,8 @@ export class Nemesis {
       );
   }
 
-  #createNodeFaults(): Readonly<
-    Record<
-      'pause' | 'drift' | 'crashAfterTruncation' | 'corruptAfterTruncation' | 'crash' | 'powerCut' | 'powerCutAll',
-      InjectFault
-    >
+  #createNodeFaults(): Injectors<
+    'pause' | 'drift' | 'crashAfterTruncation' | 'corruptAfterTruncation' | 'crash' | 'powerCut' | 'powerCutAll'
   > {
     const { plan, scheduler } = this.#target;
     return {
@@ -263,7 +259,7 @@ export class Nemesis {
     };
   }
 
-  #createMemberFaults(): Readonly<Record<'members' | 'replace' | 'transfer', InjectFault>> {
+  #createMemberFaults(): Injectors<'members' | 'replace' | 'transfer'> {
     const { plan, scheduler } = this.#target;
     return {
       members: (_, random) => {

@@ -21,19 +21,21 @@ export interface ClientOptions extends Pick<RunPlan, 'clientTimeoutMs' | 'thinkM
   readonly readWorkPerTurn?: number | undefined;
 }
 
+/** Sends a request to a node. `onResponse` is called at most once. */
+export type SendRequest = (
+  node: NodeId,
+  request: Request,
+  onResponse: (response: ClientResponse) => void,
+  submitOptions: SubmitOptions,
+) => void;
+
 /** What the clients of a run share: the keys, the clock, the network and the history. */
 export interface ClientContext {
   readonly options: ClientOptions;
   readonly keys: readonly string[];
   /** The simulated time at which the clients last ran or received a response. */
   readonly nowMs: number;
-  /** Sends a request to a node. `onResponse` is called at most once. */
-  send(
-    node: NodeId,
-    request: Request,
-    onResponse: (response: ClientResponse) => void,
-    submitOptions: SubmitOptions,
-  ): void;
+  readonly send: SendRequest;
   /** Returns a unique timestamp for the history. */
   nextTimestamp(): bigint;
   /** Returns an unused process id. As in Jepsen, a process is a client in the history, with at most one open operation. */

@@ -6,22 +6,21 @@ import { checkHistory } from '../linearizability/check.ts';
 import { HistoryClock, type Operation } from '../linearizability/history.ts';
 import { Random } from '../../lib/random.ts';
 import type { RunPlan } from './generate.ts';
-import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import { fail } from './violation.ts';
-import { type ClientContext, type ClientOptions, WorkloadClient, isWrite } from './workload-client.ts';
+import {
+  type ClientContext,
+  type ClientOptions,
+  type SendRequest,
+  WorkloadClient,
+  isWrite,
+} from './workload-client.ts';
 
 export interface WorkloadOptions extends Pick<RunPlan, 'clientCount' | 'keyCount'>, ClientOptions {
   readonly seed: string;
   readonly nowMs: () => number;
-  /** Sends a request to a node. `onResponse` is called at most once. */
-  readonly send: (
-    node: NodeId,
-    request: Request,
-    onResponse: (response: ClientResponse) => void,
-    submitOptions: SubmitOptions,
-  ) => void;
+  readonly send: SendRequest;
 }
 
 /** The clients of one run. They are deterministic: equal seeds and equal responses give equal requests. */
@@ -90,18 +89,13 @@ export class Workload implements ClientContext {
   }
 
   /** Sends a request of a client. A reply updates {@link nowMs}, but a lost request does not. */
-  send(
-    node: NodeId,
-    request: Request,
-    callback: (response: ClientResponse) => void,
-    submitOptions: SubmitOptions,
-  ): void {
+  readonly send: SendRequest = (node, request, callback, submitOptions) => {
     const onResponse = (response: ClientResponse): void => {
       if (response !== 'lost') this.nowMs = this.options.nowMs();
       callback(response);
     };
     this.options.send(node, request, onResponse, submitOptions);
-  }
+  };
 
   nextTimestamp(): bigint {
     return this.#clock.createTimestamp(this.nowMs);

@@ -36,7 +36,7 @@ export class ModelDisk {
    * The entries that the disk has actually lost, whether or not the node detects the loss. `last` and `hash` are the last index
    * and the hash of the log before the loss.
    */
-  #actualLoss: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
+  actualLoss: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #pendingWrites: PendingWrite[] = [];
   /**
    * The first index that was uncommitted when this disk replaced a wiped one, or 0 for the node's first disk. A configuration
@@ -53,7 +53,7 @@ export class ModelDisk {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
     this.log = new ModelLog(config);
     this.createdAtIndex = lastCommitted === undefined ? 0 : lastCommitted.index + 1;
-    if (lastCommitted !== undefined) this.#actualLoss = { ...lastCommitted, last: lastCommitted.index, term: Infinity };
+    if (lastCommitted !== undefined) this.actualLoss = { ...lastCommitted, last: lastCommitted.index, term: Infinity };
   }
 
   get pendingCount(): number {
@@ -96,26 +96,14 @@ export class ModelDisk {
     this.submittedSeq = 0;
   }
 
-  /**
-   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows the last index that its log had before the loss.
-   * In mode `unknown-size`, it knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
-   */
-  damage(lastKeptIndex: LogIndex, mode: 'noticed' | 'unknown-size' | 'unnoticed'): void {
-    const { index, hash } = this.log.last;
-    const lost = { index: mode === 'unknown-size' ? Infinity : index, term: this.hardState.term };
-    this.#actualLoss = { ...lost, last: index, hash };
-    if (mode !== 'unnoticed') this.lostLog = lost;
-    this.log.truncateAfter(lastKeptIndex);
-  }
-
   get isDamaged(): boolean {
-    return this.#actualLoss !== undefined;
+    return this.actualLoss !== undefined;
   }
 
   /** Whether lost entries are still missing, so that the node must abstain from elections. */
   get isMissingLostEntries(): boolean {
-    if (this.#actualLoss === undefined) return false;
-    const { last, hash, term } = this.#actualLoss;
+    if (this.actualLoss === undefined) return false;
+    const { last, hash, term } = this.actualLoss;
     return this.log.baseIndex < last && this.log.hashAt(last) !== hash && this.log.lastTerm <= term;
   }
 

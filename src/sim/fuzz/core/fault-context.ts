@@ -86,8 +86,3 @@ export class FaultContext {
     }
   }
 }
-
-/** Formats nodes as `n1 n3`. */
-export function formatNodes(nodes: readonly { readonly id: number }[]): string {
-  return nodes.map(({ id }) => `n${id}`).join(' ');
-}

@@ -102,7 +102,7 @@ export class CoreNetwork {
   readonly #time: Timeline;
   readonly #isOrdered: boolean;
   readonly #onArrival: (message: Message) => void;
-  readonly #recentMessages: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
+  readonly #recentMessages: Map<MessageKind, Message[]> = new Map();
 
   /** @param onArrival delivers a message to its receiver, whether or not the receiver is running */
   constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, onArrival: (message: Message) => void) {
@@ -127,10 +127,7 @@ export class CoreNetwork {
 
   /** Returns the most recent messages of a kind, whether or not they were delivered, oldest first. */
   listRecent(kind: MessageKind): readonly Message[] {
-    const recentMessages = this.#recentMessages.get(kind);
-    return recentMessages === undefined
-      ? []
-      : [...recentMessages.ring.slice(recentMessages.next), ...recentMessages.ring.slice(0, recentMessages.next)];
+    return this.#recentMessages.get(kind) ?? [];
   }
 
   /**
@@ -182,13 +179,9 @@ export class CoreNetwork {
   }
 
   #rememberForReplay(message: Message): void {
-    let recentMessages = this.#recentMessages.get(message.kind);
-    if (recentMessages === undefined) {
-      recentMessages = { next: 0, ring: [] };
-      this.#recentMessages.set(message.kind, recentMessages);
-    }
-    recentMessages.ring[recentMessages.next] = message;
-    recentMessages.next = (recentMessages.next + 1) % RECENT_MAX;
+    const recentMessages = this.#recentMessages.get(message.kind) ?? [];
+    this.#recentMessages.set(message.kind, recentMessages);
+    if (recentMessages.push(message) > RECENT_MAX) recentMessages.shift();
   }
 
   /**

@@ -6,7 +6,8 @@ import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
 import type { OutputObserver } from './observers.ts';
 import type { Replica } from './replica.ts';
-import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
+import { formatNodes } from '../elections.ts';
+import type { InjectFault, FaultContext } from './fault-context.ts';
 
 type Append = Extract<Message, { readonly kind: 'append' }>;
 

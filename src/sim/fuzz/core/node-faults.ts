@@ -4,7 +4,8 @@ import { type MemberChange } from '../../../raft/membership.ts';
 import { formatChanges, generateChanges } from '../member-changes.ts';
 import { generateClockRate } from '../../engine/clock.ts';
 import type { Replica } from './replica.ts';
-import { type InjectFault, type FaultContext, formatNodes } from './fault-context.ts';
+import { formatNodes } from '../elections.ts';
+import type { InjectFault, FaultContext } from './fault-context.ts';
 import type { OutputObserver } from './observers.ts';
 
 /** A node that restarts within this time usually finds the term unchanged. */

@@ -6,7 +6,7 @@
 import { equalBytes } from '../../../lib/bytes.ts';
 import type { RecoveredLog } from '../../../node/log-store.ts';
 import type { Entry, LogIndex } from '../../../raft/entry.ts';
-import type { HardState } from '../../../raft/messages.ts';
+import type { Write } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';
 import { ModelLog } from './model-log.ts';
 import type { RealLog } from './real-log.ts';
@@ -46,8 +46,7 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
  * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the recovered entries match no
  * log that ever existed
  */
-export function syncModelAfterPowerCut(node: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
-  const { id, disk } = node;
+export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
   const { hardState, entries, lostLog } = realLog.recoveredState;
   const pendingWrites = disk.pendingWrites;
   const { index } = realLog.checkpointPosition;
@@ -83,18 +82,12 @@ export function syncModelAfterPowerCut(node: Replica, realLog: RealLog, checker:
 }
 
 /** Returns the last log index that a write leaves unchanged. */
-function findLastUnchangedIndex({ append, snapshot }: Replica['disk']['pendingWrites'][number]['write']): LogIndex {
+function findLastUnchangedIndex({ append, snapshot }: Write): LogIndex {
   const snapshotIndex = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
   return Math.min(append?.after ?? Infinity, snapshotIndex);
 }
 
-function formatState({
-  hardState,
-  entries,
-}: {
-  readonly hardState: HardState;
-  readonly entries: readonly Entry[];
-}): string {
+function formatState({ hardState, entries }: RecoveredState): string {
   const { term, vote, commit } = hardState;
   const log = entries.map((entry) => `${entry.index}@${entry.term}`).join(' ');
   return `term ${term}, vote ${vote}, commit ${commit}, log ${log || 'empty'}`;

@@ -62,10 +62,8 @@ export class StabilityChecker {
 
   /** Records that the writes up to `seq` were reported to a core as durable. */
   recordPersisted(node: Replica, seq: number): void {
-    const { pendingWrites } = this.#getContact(node.id);
-    let durableCount = 0;
-    while (durableCount < pendingWrites.length && at(pendingWrites, durableCount).seq <= seq) durableCount += 1;
-    pendingWrites.splice(0, durableCount);
+    const contact = this.#getContact(node.id);
+    contact.pendingWrites = contact.pendingWrites.filter((write) => write.seq > seq);
   }
 
   /** Resets the deadlines of a node. This is called after a pause, and while the node's disk is full. */

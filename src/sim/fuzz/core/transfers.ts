@@ -15,19 +15,14 @@ import type { Timeline } from './timeline.ts';
 type EnqueueInput = (node: Replica, input: Input, delayMs: number) => void;
 
 export class SnapshotTransfers {
-  readonly #plan: Pick<CorePlan, 'snapshotTransferMsMax' | 'snapshotTransferFailureChance'>;
+  readonly #plan: CorePlan;
   readonly #network: CoreNetwork;
   readonly #time: Timeline;
   readonly #enqueueInput: EnqueueInput;
   /** The received snapshots, by last index. One per index is enough, because snapshots contain only committed state. */
   readonly #receivedSnapshots: Map<LogIndex, ModelSnapshot> = new Map();
 
-  constructor(
-    plan: Pick<CorePlan, 'snapshotTransferMsMax' | 'snapshotTransferFailureChance'>,
-    network: CoreNetwork,
-    time: Timeline,
-    enqueueInput: EnqueueInput,
-  ) {
+  constructor(plan: CorePlan, network: CoreNetwork, time: Timeline, enqueueInput: EnqueueInput) {
     this.#plan = plan;
     this.#network = network;
     this.#time = time;
