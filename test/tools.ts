@@ -4,6 +4,7 @@ const TOOLS = new Map<string, () => Promise<unknown>>([
   ['mutants', () => import('./bench/mutants.ts')],
   ['corpus', () => import('./bench/corpus.ts')],
   ['lab', () => import('./bench/lab.ts')],
+  ['fixtures', () => import('./live/fixtures.ts')],
   ['attack', () => import('./attack/attack.ts')],
   ['bench', () => import('./bench/bench.ts')],
   ['soak', () => import('./bench/soak.ts')],

@@ -1,10 +1,11 @@
 /** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { copyFixture } from '../fixtures/copy.ts';
 import { fillDirectory } from './offline/support.ts';
 import { type CommandResult, runInProcess } from './fake-context.ts';
 
@@ -152,36 +153,25 @@ describe('oxide-kv inspect', () => {
 
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
   // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot apply.
-  const path = join(folder, 'keys');
-  const fixture: unknown = JSON.parse(
-    readFileSync(new URL('../fixtures/data/versions-lsm.json', import.meta.url), 'utf8'),
-  );
-  const files =
-    typeof fixture === 'object' && fixture !== null && 'files' in fixture ? { ...Object(fixture.files) } : {};
-  for (const [name, content] of Object.entries<{ text?: string; base64?: string }>(files)) {
-    mkdirSync(dirname(join(path, name)), { recursive: true });
-    writeFileSync(
-      join(path, name),
-      Buffer.from(content.text ?? content.base64 ?? '', content.base64 === undefined ? 'utf8' : 'base64'),
-    );
-  }
-  expect(await inspect([path, '--keys', 'c'])).toEqual({
+  const path = join(copyFixture('format-4-lsm'), 'node-1');
+  expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 0,
-    out: '{"key":"color","value":"red"}\n',
-    err: 'As of index 19, revision 10; entries after 18 may not be committed\n',
+    out: '{"key":"log/color","value":"blue"}\n',
+    err: expect.stringMatching(/^As of index \d+, revision 19; entries after \d+ may not be committed\n$/),
   });
-  expect((await inspect([path, '--keys', 'bl', '--json'])).out).toBe('{"key":"blob","valueBase64":"AP+A"}\n');
+  expect((await inspect([path, '--keys', 'log/b', '--json'])).out).toBe('{"key":"log/bytes","valueBase64":"AP+A"}\n');
   expect((await inspect([join(folder, 'cluster'), '--keys', ''])).code).toBe(64);
   // If the log is damaged, the keys from before the damage are printed.
   const segment = join(path, 'wal', '000001.wal');
   const bytes = readFileSync(segment);
-  bytes[1400] = (bytes[1400] ?? 0) ^ 1;
+  const offset = bytes.indexOf('log/colorgreen');
+  bytes[offset] = (bytes[offset] ?? 0) ^ 1;
   writeFileSync(segment, bytes);
-  expect(await inspect([path, '--keys', 'c'])).toEqual({
+  expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 1,
-    out: '{"key":"color","value":"blue"}\n',
+    out: '{"key":"log/color","value":"red"}\n',
     err: expect.stringMatching(
-      /^As of index 14, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset 1343: /,
+      /^As of index \d+, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset \d+: /,
     ),
   });
 });
