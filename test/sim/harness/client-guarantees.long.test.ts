@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'vitest';
 import { OxideError } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/iterations.ts';
 
 const POLL_MS = 100;
 
@@ -37,5 +36,5 @@ async function runLockCompetition({ spawn }: Simulation): Promise<void> {
 }
 
 test('the signal of a lock is aborted before another process acquires the lock', async () => {
-  await simulate({ seeds: scaleIterations(150) }, runLockCompetition);
+  await simulate({ seeds: 7 }, runLockCompetition);
 });

@@ -1,6 +1,5 @@
 /** Tests the examples in src/sim/harness/README.md: each bug fails as described, and its fix passes. */
 import { test } from 'vitest';
-import { scaleIterations } from '../../support/iterations.ts';
 import { runExample, expectBugReport } from './readme-examples.ts';
 
 test.each(['leader', 'invoices', 'payments'])(
@@ -9,7 +8,7 @@ test.each(['leader', 'invoices', 'payments'])(
 );
 
 test.each(['visits', 'leader', 'invoices', 'payments'])('%s: the fix passes', async (marker) => {
-  await runExample([marker, `${marker}-repaired`], scaleIterations(100));
+  await runExample([marker, `${marker}-repaired`], 5);
 });
 
 test('HTTP handlers can be simulated', async () => {

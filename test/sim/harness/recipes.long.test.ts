@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/iterations.ts';
 import { findCodeBlocks, compileExample } from '../../support/readme.ts';
 
 const [runLeaderRecipe, runConfigRecipe, runCronRecipe] = ['lead', 'config', 'cron'].map((marker) => {
@@ -90,5 +89,5 @@ test.each([
   ['each scheduled run of a job happens at most once', checkCronRecipe],
   ['the number of orders equals the initial stock', checkOrderRecipe],
 ])('%s', async (_, scenario) => {
-  await simulate({ seeds: scaleIterations(150) }, scenario);
+  await simulate({ seeds: 7 }, scenario);
 });

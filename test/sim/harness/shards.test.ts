@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { OxideError, connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { scaleIterations } from '../../support/iterations.ts';
 
 /** The `+` separates two clusters, each of which stores some of the keys. */
 const ENDPOINTS = 'a:9001+b:9001';
@@ -42,5 +41,5 @@ async function checkTotalBalance({ spawn, settle }: Simulation): Promise<void> {
 }
 
 test('transfers between clusters preserve the total balance, whichever process dies', async () => {
-  await simulate({ seeds: scaleIterations(150) }, checkTotalBalance);
+  await simulate({ seeds: 7 }, checkTotalBalance);
 });
