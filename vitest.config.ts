@@ -31,13 +31,32 @@ const compiledSourcesPlugin = {
 } as const;
 
 /**
- * Whether a test file is slow despite its small size. Such files run simulations, compare the code with a reference model, rerun
- * other tests or replay recordings.
+ * The beginnings of the paths of test files that are slow despite their small size. Such files run simulations or scripts, or try
+ * many inputs.
  */
+const SLOW_PATHS = [
+  'attack/crashes.long',
+  'client/sharding/',
+  'cluster/foreign-globals',
+  'cluster/live-runs.long',
+  'demo/lab/corpus.long',
+  'demo/lab/diagnose.long',
+  'demo/lessons/levels',
+  'demo/lessons/random-games',
+  'demo/web/student-check.long',
+  'node/scripts',
+  'package.long',
+  'readme.long',
+  'server/etcd/calls',
+  'server/etcd/etcdctl',
+  'server/memory.long',
+  'sim/engine/',
+  'sim/fuzz/',
+  'sim/harness/service.long',
+];
+
 function isSlow(file: TestSpecification): boolean {
-  return /\/test\/(?:sim\/(?:fuzz|engine)\/|random|server\/etcd\/etcdctl|client\/sharding\/|demo\/lessons\/(?:levels|random-games))/.test(
-    file.moduleId,
-  );
+  return SLOW_PATHS.some((path) => file.moduleId.includes(`/test/${path}`));
 }
 
 /** Starts the slow files first. Without the timings of an earlier run, Vitest would begin with the largest files. */
