@@ -1,10 +1,10 @@
 /** Tests how the transport between processes reconnects to a peer that comes back online. */
-import { expect, onTestFinished, test } from 'vitest';
+import { setImmediate } from 'node:timers/promises';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/socket.ts';
 import { HELLO } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { sleep } from './support.ts';
 
 const HOST = '127.0.0.1';
 /** This is never called, because no two processes claim the same node id in this test. */
@@ -12,10 +12,7 @@ const createRejection = (): Envelope => HELLO;
 
 test('SocketTransport skips its backoff and dials a peer as soon as that peer connects', async () => {
   const basePort = await findFreePorts(2);
-  const listen = async (
-    self: number,
-    callbacks: { readonly onConnected: (peer: number) => void; readonly onReceive: () => void },
-  ): Promise<SocketTransport> => {
+  const listen = async (self: number, onConnected: (peer: number) => void): Promise<SocketTransport> => {
     // Node 1 listens on `basePort` and node 2 on the next port. The only peer of each node is the other one.
     const peers = [{ id: 3 - self, address: { host: HOST, port: basePort + 2 - self } }];
     const options = {
@@ -26,22 +23,25 @@ test('SocketTransport skips its backoff and dials a peer as soon as that peer co
       host: HOST,
       port: basePort + self - 1,
       peers,
-      ...callbacks,
+      onConnected,
+      onReceive: () => undefined,
     };
     const transport = await SocketTransport.listen(options);
     onTestFinished(() => transport.close());
     return transport;
   };
-  const first = await listen(1, {
-    onConnected: () => first.send(2, [HELLO]),
-    onReceive: () => undefined,
+  // The timer of the backoff never fires, so only the peer's connection can make the first transport dial again.
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  await listen(1, () => undefined);
+  // The backoff begins when the first attempt has failed.
+  while (vi.getTimerCount() === 0) await setImmediate();
+  // The peer reports two connections: the one that it has dialled, and the one that the first transport dials.
+  const connectedPeers: number[] = [];
+  await new Promise<void>((resolve, reject) => {
+    listen(2, (peer) => {
+      if (connectedPeers.push(peer) === 2) resolve();
+    }).catch(reject);
   });
-  // After this wait, the first transport has failed to connect at 0, 50, 150, 350 and 750 ms. Its backoff would delay the next
-  // attempt until 1550 ms.
-  await sleep(900);
-  const startedMs = performance.now();
-  await new Promise<void>((resolve) => {
-    listen(2, { onConnected: () => undefined, onReceive: resolve }).catch(() => undefined);
-  });
-  expect(performance.now() - startedMs).toBeLessThan(500);
+  expect(connectedPeers).toEqual([1, 1]);
 });

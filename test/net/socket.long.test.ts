@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { concatBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, FrameType } from '../../src/net/http2/frames.ts';
@@ -269,12 +269,13 @@ describe('SocketTransport with untrusted connections', () => {
     first.write(HANDSHAKE);
     await eventually(() => expect(node.connectedPeers).toEqual([2]));
     const second = await openSocket(port);
+    // The ping timeout never fires, so the node cannot rely on it.
+    vi.useFakeTimers({ toFake: ['setTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
     second.write(encodeHandshake(2, 6));
-    const startedMs = performance.now();
     first.destroy();
-    await eventually(() => expect(node.connectedPeers).toEqual([2, 2]));
-    // The node does not wait for the ping timeout of one second.
-    expect(performance.now() - startedMs).toBeLessThan(800);
+    while (node.connectedPeers.length < 2 && !second.closed) await new Promise((resolve) => setImmediate(resolve));
+    expect(node.connectedPeers).toEqual([2, 2]);
   });
 
   test('a restarted node replaces its earlier process after a timeout, if that process does not respond to pings', async () => {

@@ -1,5 +1,6 @@
 /** Helpers that capture the errors and warnings of simulations. */
-import { expect, vi } from 'vitest';
+import { vi } from 'vitest';
+import { defined } from '../../../src/lib/assert.ts';
 import { type SimulateOptions, type Simulation, type SimulationReport, simulate } from '../../../src/simulate.ts';
 
 /** Runs a simulation that must fail, and returns its error. */
@@ -26,14 +27,14 @@ export async function simulateWithManualTimeout(
   body: (simulation: Simulation, endTime: () => void) => unknown,
 ): Promise<SimulationReport> {
   const realSetTimeout = setTimeout;
-  let onTimeout: () => void = () => expect.fail('The search has set no timer');
+  let onTimeout: (() => void) | undefined;
   // The first timer that `simulate()` sets is its time limit.
   const spy = vi.spyOn(globalThis, 'setTimeout').mockImplementationOnce((callback) => {
     onTimeout = callback;
     return realSetTimeout(() => undefined, 0);
   });
   try {
-    return await simulate(options, (simulation) => body(simulation, onTimeout));
+    return await simulate(options, (simulation) => body(simulation, defined(onTimeout, 'The timer of the search')));
   } finally {
     spy.mockRestore();
   }

@@ -37,14 +37,16 @@ describe('the servers of a VirtualCluster', () => {
     const cluster = await startCluster();
     cluster.time.control('run');
     await until('a leader is elected', () => cluster.view().leader !== 0);
-    const client = await connect(cluster.nodes.map((node) => node.client));
+    // A client that retried until this timeout would outlast the test.
+    const client = await connect(
+      cluster.nodes.map((node) => node.client),
+      { timeoutMs: 3_600_000 },
+    );
     onTestFinished(() => client.close());
     await client.set('color', 'red');
     cluster.time.control('stop');
-    const beforeMs = performance.now();
     await expect(client.set('color', 'blue')).rejects.toMatchObject({ code: 'paused' });
     await expect(client.getText('color')).rejects.toThrow(/press Space/);
-    expect(performance.now() - beforeMs).toBeLessThan(2000);
     cluster.time.control('run');
     expect(await client.getText('color')).toBe('red');
   });
