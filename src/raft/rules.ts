@@ -1,6 +1,7 @@
 /**
  * The rules of Raft. Each is a small pure function whose comment cites where the rule comes from. The core calls them through one
  * `Rules` object, so that tests and lessons can break a single rule and show what it is for. Production uses only {@link RULES}.
+ * An input that a rule ignores is there for its mutant, which makes the mistake of using it.
  *
  * Section numbers refer to the paper (Ongaro and Ousterhout, extended version, 2014), and "thesis" to Ongaro's dissertation
  * (2014).
@@ -10,78 +11,69 @@ import type { Config, Quorums } from './membership.ts';
 import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';
 import { isMajority, computeQuorumValue, computeVoteResult } from './quorum.ts';
 
-export interface Rules {
+/** The correct rules. */
+export const RULES = {
   /** A node has one vote per term. It votes for the first candidate that asks, and repeats that vote if asked again (§5.2). */
-  canGrantVote(vote: NodeId, candidate: NodeId): boolean;
+  canGrantVote: (vote: NodeId, candidate: NodeId): boolean => vote === 0 || vote === candidate,
 
   /** A voter rejects a candidate whose log is less up-to-date. The later last term wins, then the longer log (§5.4.1). */
-  isUpToDate(candidate: LogPosition, own: LogPosition): boolean;
+  isUpToDate: (candidate: LogPosition, own: LogPosition): boolean =>
+    candidate.term > own.term || (candidate.term === own.term && candidate.index >= own.index),
 
   /** A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6). */
-  hasLiveLeader(state: {
-    readonly nowMs: number;
-    readonly leaderContactMs: number;
-    readonly electionMs: number;
-  }): boolean;
+  hasLiveLeader: (state: { nowMs: number; leaderContactMs: number; electionMs: number }): boolean =>
+    state.nowMs - state.leaderContactMs < state.electionMs,
 
   /**
    * A majority of the voters must agree; in a joint configuration, majorities of both the old and the new voters (§6). Learners
    * never count.
    */
-  quorums(config: Config): Quorums;
+  quorums: ({ voters, outgoing }: Config): Quorums => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
 
   /**
    * A leader makes one membership change at a time, and none before an entry of its own term is committed (§6; Ongaro, raft-dev,
    * July 2015).
    */
-  canChangeConfig(state: {
-    readonly commit: LogIndex;
-    readonly noopIndex: LogIndex;
-    readonly configIndex: LogIndex;
-  }): boolean;
+  canChangeConfig: (state: { commit: LogIndex; noopIndex: LogIndex; configIndex: LogIndex }): boolean =>
+    state.commit >= state.noopIndex && state.commit >= state.configIndex,
 
   /** A candidate wins with votes from a majority, and each voter is counted once (§5.2). */
-  electionResult(
-    quorums: Quorums,
-    votes: readonly { readonly from: NodeId; readonly granted: boolean }[],
-  ): 'won' | 'lost' | 'pending';
+  electionResult: computeVoteResult,
 
   /** A reply counts only in the term of its request (§5.1). */
-  isCurrentReply(replyTerm: Term, currentTerm: Term): boolean;
+  isCurrentReply: (replyTerm: Term, currentTerm: Term): boolean => replyTerm === currentTerm,
 
   /**
    * A follower appends only after an entry that both logs have, which is the consistency check of §5.3. `ownTerm` is undefined if
    * the follower has no entry at that index.
    */
-  matchesPrevious(ownTerm: Term | undefined, previousTerm: Term): boolean;
+  matchesPrevious: (ownTerm: Term | undefined, previousTerm: Term): boolean => ownTerm === previousTerm,
 
   /** A follower truncates its log only at a conflict, never because a delayed append is shorter (§5.3, Figure 2). */
-  mustTruncate(own: { readonly term: Term; readonly index: LogIndex }, incomingTerm: Term): boolean;
+  mustTruncate: (own: LogPosition, incomingTerm: Term): boolean => own.term !== incomingTerm,
 
   /**
    * Returns the index up to which an append proves that the follower's log matches the leader's. This is the append's last entry,
    * even if the follower's log is longer (Figure 2).
    */
-  verifiedIndex(message: {
-    readonly prevIndex: LogIndex;
-    readonly entryCount: number;
-    readonly ownLastIndex: LogIndex;
-  }): LogIndex;
+  verifiedIndex: (append: { prevIndex: LogIndex; entryCount: number; ownLastIndex: LogIndex }): LogIndex =>
+    append.prevIndex + append.entryCount,
 
   /** A follower adopts the leader's commit index only up to the last entry that is known to match the leader's log (Figure 2). */
-  followerCommit(leaderCommit: LogIndex, verifiedIndex: LogIndex, ownLastIndex: LogIndex): LogIndex;
+  followerCommit: (leaderCommit: LogIndex, verifiedIndex: LogIndex, _ownLastIndex: LogIndex): LogIndex =>
+    Math.min(leaderCommit, verifiedIndex),
 
   /**
    * A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). Both
    * arguments are sequence numbers of disk writes.
    */
-  canSendReply(neededSeq: number, persistedSeq: number): boolean;
+  canSendReply: (neededSeq: number, persistedSeq: number): boolean => neededSeq <= persistedSeq,
 
   /** Returns the leader's own match index. Only the entries that are durable on its disk count (thesis §10.2.1). */
-  leaderMatchIndex(durable: LogIndex, last: LogIndex): LogIndex;
+  leaderMatchIndex: (durable: LogIndex, _last: LogIndex): LogIndex => durable,
 
   /** A follower's match index never decreases, in whatever order replies arrive (§5.3). */
-  matchAfterAck(match: LogIndex, acknowledged: LogIndex): LogIndex;
+  matchAfterAck: (match: LogIndex, acknowledged: LogIndex): LogIndex => Math.max(match, acknowledged),
 
   /**
    * Returns the match index of a follower that reports lost entries. `hint` is the last entry that the follower still has. The
@@ -92,53 +84,59 @@ export interface Rules {
    * is accepted unchecked: a match index below the leader's snapshot commits nothing, and the follower is sent the snapshot
    * anyway.
    */
-  matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
+  matchAfterLoss: (match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex =>
+    ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
 
   /** An entry is replicated once a majority stores it. Returns the last such index (§5.3). */
-  replicatedIndex(quorums: Quorums, getMatch: (voter: NodeId) => LogIndex): LogIndex;
+  replicatedIndex: (quorums: Quorums, getMatch: (voter: NodeId) => LogIndex): LogIndex =>
+    computeQuorumValue(quorums, getMatch),
 
   /**
    * Only entries of the leader's own term are committed by counting copies. Older entries are committed indirectly, together with
    * those entries (§5.4.2, Figure 8).
    */
-  canCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
+  canCommitByCounting: (entryTerm: Term, currentTerm: Term): boolean => entryTerm === currentTerm,
 
   /**
    * A heartbeat does not compare logs, so it commits only the entries that the follower has itself verified against the leader of
    * `term`. The leader's match index is not enough: if the follower's disk loses the write that replaced conflicting entries, the
    * conflicting entries are back in its log.
    */
-  heartbeatCommit(leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex;
+  heartbeatCommit: (leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex =>
+    verified.acceptedTerm === term ? Math.min(leaderCommit, verified.index) : 0,
 
   /**
    * A read must see everything committed before it, so the read index is at least that of this term's no-op. Until the no-op is
    * committed, a leader does not know what earlier terms committed (§8).
    */
-  readIndex(commit: LogIndex, noopIndex: LogIndex): LogIndex;
+  readIndex: (commit: LogIndex, noopIndex: LogIndex): LogIndex => Math.max(commit, noopIndex),
 
   /**
    * Returns the heartbeat round that a majority must acknowledge before a read is served. The round must begin after the read
    * arrived, whether at the leader or at a follower (thesis §6.4).
    */
-  readRound(lastSent: Round, origin: 'leader' | 'follower'): Round;
+  readRound: (lastSent: Round, _origin: 'leader' | 'follower'): Round => lastSent + 1,
 
   /** A round is confirmed once a majority has acknowledged it. Returns the newest such round (thesis §6.4). */
-  confirmedRound(quorums: Quorums, getAckedRound: (voter: NodeId) => Round): Round;
+  confirmedRound: (quorums: Quorums, getAckedRound: (voter: NodeId) => Round): Round =>
+    computeQuorumValue(quorums, getAckedRound),
 
   /**
    * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from when the
    * last confirmed round was sent.
    */
-  hasLostQuorum(state: { readonly nowMs: number; readonly quorumSentMs: number; readonly electionMs: number }): boolean;
+  hasLostQuorum: (state: { nowMs: number; quorumSentMs: number; electionMs: number }): boolean =>
+    state.nowMs - state.quorumSentMs >= state.electionMs,
 
   /** A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft #503). */
-  isDiskTooSlow(writeMs: number, storageStallMs: number): boolean;
+  isDiskTooSlow: (writeMs: number, storageStallMs: number): boolean => writeMs > storageStallMs,
 
   /**
    * A leader that has run out of a resource steps down only if a majority of other nodes can write. An election needs writes, and
    * without a leader there would be no reads either.
    */
-  canOthersFormWriteQuorum(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
+  canOthersFormWriteQuorum: (quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean =>
+    isMajority(quorums, canWrite),
 
   /**
    * During a leadership transfer, a voter may vote for the target although it still hears from the leader. Two conditions apply
@@ -150,21 +148,21 @@ export interface Rules {
    *
    * @param state `term` is the term of the election
    */
-  canBypassLease(state: {
-    readonly term: Term;
-    readonly transfer: LeaderRound;
-    readonly lastHeardRound: LeaderRound;
-  }): boolean;
+  canBypassLease: (state: { term: Term; transfer: LeaderRound; lastHeardRound: LeaderRound }): boolean =>
+    state.term === state.transfer.term + 1 &&
+    (state.lastHeardRound.term < state.transfer.term ||
+      (state.lastHeardRound.term === state.transfer.term && state.lastHeardRound.round <= state.transfer.round)),
 
   /**
    * Returns when a voter last heard from a live leader. The voter must not vote for an election timeout after that time, even if
    * its role or term changes, since the leader's lease may rely on this promise (thesis §6.4.1). `contactInCurrentRoleMs` is the last
    * contact in the current role, and `contactInAnyRoleMs` the last in any role.
    */
-  lastLeaderContactMs(state: { readonly contactInCurrentRoleMs: number; readonly contactInAnyRoleMs: number }): number;
+  lastLeaderContactMs: (state: { contactInCurrentRoleMs: number; contactInAnyRoleMs: number }): number =>
+    Math.max(state.contactInCurrentRoleMs, state.contactInAnyRoleMs),
 
   /** A lease is based only on rounds that began after the last transfer of leadership. */
-  canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
+  canBaseLeaseOnRound: (round: Round, transferRound: Round): boolean => round > transferRound,
 
   /**
    * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it
@@ -172,29 +170,21 @@ export interface Rules {
    *
    * @param state `confirmedMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
    */
-  leaseExpiry(state: {
-    readonly sentMs: number;
-    readonly confirmedMs: number;
-    readonly electionMs: number;
-    readonly drift: number;
-  }): number;
+  leaseExpiry: (state: { sentMs: number; confirmedMs: number; electionMs: number; drift: number }): number =>
+    state.sentMs + state.electionMs * (1 - state.drift),
 
   /**
    * Returns when a restarted node may vote. It waits an election timeout, because it may have heard from a leader just before the
-   * restart, and that leader's lease may still be valid.
+   * restart, and that leader's lease may still be valid. A node that has never run before need not wait.
    */
-  noVoteUntilAfterRestart(state: {
-    /** Whether the node has never run before. */
-    readonly isFirstStart: boolean;
-    readonly nowMs: number;
-    readonly electionMs: number;
-  }): number;
+  noVoteUntilAfterRestart: (state: { isFirstStart: boolean; nowMs: number; electionMs: number }): number =>
+    state.isFirstStart ? -Infinity : state.nowMs + state.electionMs,
 
   /** After a restart only the snapshot counts as applied, since later entries may be uncommitted (Figure 2, "volatile state"). */
-  appliedAfterRestart(snapshotIndex: LogIndex, lastIndex: LogIndex): LogIndex;
+  appliedAfterRestart: (snapshotIndex: LogIndex, _lastIndex: LogIndex): LogIndex => snapshotIndex,
 
   /** The vote outlasts a restart, so that no node votes twice in a term (§5.2, Figure 2). */
-  voteAfterRestart(vote: NodeId): NodeId;
+  voteAfterRestart: (vote: NodeId): NodeId => vote,
 
   /**
    * A node abstains if its disk has lost entries that it may have acknowledged: it does not campaign, and votes only as
@@ -205,7 +195,8 @@ export interface Rules {
    * leader of that term has resent all lost entries. If the new log ends in a later term, that term's leader has every lost entry
    * that was ever committed (Leader Completeness, §5.4.3).
    */
-  mustAbstain(lost: LostLog, last: LogPosition): boolean;
+  mustAbstain: (lost: LostLog, last: LogPosition): boolean =>
+    last.term < lost.term || (last.term === lost.term && last.index < lost.index),
 
   /**
    * An abstaining node may vote, or grant a pre-vote, for a candidate whose log is at least as up to date as the lost log.
@@ -219,7 +210,8 @@ export interface Rules {
    *
    * If the extent of the loss is unknown, its index is Infinity, and only a log that ends in a later term qualifies.
    */
-  canVoteAfterLoss(lost: LostLog, candidate: LogPosition): boolean;
+  canVoteAfterLoss: ({ index, term, lastTerm = term }: LostLog, candidate: LogPosition): boolean =>
+    RULES.isUpToDate(candidate, { index, term: lastTerm }),
 
   /**
    * Returns the log that a newly added node must assume to have lost. A node that is added with an empty log may be a former
@@ -239,59 +231,14 @@ export interface Rules {
    * @param joinPosition the latest position that the node has received while its log was empty: either the entry before an
    * append, or the end of a snapshot. Until the node has received a position, this is a position beyond every log.
    */
-  assumedLostLogOnJoin(joinPosition: LogPosition): LostLog;
+  assumedLostLogOnJoin: (joinPosition: LogPosition): LostLog => joinPosition,
 
   /** A snapshot is ignored unless it ends after the commit index (§7). */
-  shouldInstallSnapshot(snapshotIndex: LogIndex, commit: LogIndex): boolean;
+  shouldInstallSnapshot: (snapshotIndex: LogIndex, commit: LogIndex): boolean => snapshotIndex > commit,
 
   /** Entries after an installed snapshot stay only if the log has the snapshot's last entry (§7). */
-  shouldKeepLogAfterSnapshot(ownTerm: Term | undefined, snapshotTerm: Term): boolean;
-}
-
-/** The correct rules. */
-export const RULES: Rules = {
-  canGrantVote: (vote, candidate) => vote === 0 || vote === candidate,
-  isUpToDate: (candidate, own) =>
-    candidate.term > own.term || (candidate.term === own.term && candidate.index >= own.index),
-  hasLiveLeader: ({ nowMs, leaderContactMs, electionMs }) => nowMs - leaderContactMs < electionMs,
-  quorums: ({ voters, outgoing }) => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
-  canChangeConfig: ({ commit, noopIndex, configIndex }) => commit >= noopIndex && commit >= configIndex,
-  electionResult: computeVoteResult,
-  isCurrentReply: (replyTerm, currentTerm) => replyTerm === currentTerm,
-  matchesPrevious: (ownTerm, previousTerm) => ownTerm === previousTerm,
-  mustTruncate: (own, incomingTerm) => own.term !== incomingTerm,
-  verifiedIndex: ({ prevIndex, entryCount }) => prevIndex + entryCount,
-  followerCommit: (leaderCommit, verified) => Math.min(leaderCommit, verified),
-  canSendReply: (neededSeq, persistedSeq) => neededSeq <= persistedSeq,
-  leaderMatchIndex: (durable) => durable,
-  matchAfterAck: (match, acknowledged) => Math.max(match, acknowledged),
-  matchAfterLoss: (match, hint, ownTerm) =>
-    ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
-  replicatedIndex: computeQuorumValue,
-  canCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
-  heartbeatCommit: (leaderCommit, { acceptedTerm, index }, term) =>
-    acceptedTerm === term ? Math.min(leaderCommit, index) : 0,
-  readIndex: (commit, noopIndex) => Math.max(commit, noopIndex),
-  readRound: (lastSent) => lastSent + 1,
-  confirmedRound: computeQuorumValue,
-  hasLostQuorum: ({ nowMs, quorumSentMs, electionMs }) => nowMs - quorumSentMs >= electionMs,
-  isDiskTooSlow: (writeMs, storageStallMs) => writeMs > storageStallMs,
-  canOthersFormWriteQuorum: isMajority,
-  canBypassLease: ({ term, transfer, lastHeardRound }) =>
-    term === transfer.term + 1 &&
-    (lastHeardRound.term < transfer.term ||
-      (lastHeardRound.term === transfer.term && lastHeardRound.round <= transfer.round)),
-  lastLeaderContactMs: ({ contactInCurrentRoleMs, contactInAnyRoleMs }) =>
-    Math.max(contactInCurrentRoleMs, contactInAnyRoleMs),
-  canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
-  leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
-  noVoteUntilAfterRestart: ({ isFirstStart, nowMs, electionMs }) => (isFirstStart ? -Infinity : nowMs + electionMs),
-  appliedAfterRestart: (snapshotIndex) => snapshotIndex,
-  voteAfterRestart: (vote) => vote,
-  mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),
-  canVoteAfterLoss: ({ index, term, lastTerm = term }, candidate) =>
-    RULES.isUpToDate(candidate, { index, term: lastTerm }),
-  assumedLostLogOnJoin: (joinPosition) => joinPosition,
-  shouldInstallSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
-  shouldKeepLogAfterSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,
+  shouldKeepLogAfterSnapshot: (ownTerm: Term | undefined, snapshotTerm: Term): boolean => ownTerm === snapshotTerm,
 };
+
+/** A set of rules: {@link RULES}, or a copy in which a mutant has replaced one. */
+export type Rules = typeof RULES;
