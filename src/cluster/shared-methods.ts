@@ -56,7 +56,7 @@ export async function resetCluster(
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
   // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.
-  await Promise.all([client.deleteRange(ALL_KEYS, { keepsShardMark: false }), client.revokeAllLeases()]);
+  await Promise.all([client.deleteRange(ALL_KEYS, { keepsReservedKeys: false }), client.revokeAllLeases()]);
 }
 
 /**

@@ -13,7 +13,7 @@ const IDLE_TIMEOUT_MS = 30_000;
 export interface CompactionTask {
   readonly job: CompactionJob;
   /**
-   * The shared buffer that holds the node's injected disk faults (see `SharedHardware`), or undefined if faults cannot be
+   * The shared buffer that holds the node's injected disk faults (see `SharedHardwareFaults`), or undefined if faults cannot be
    * injected.
    */
   readonly diskFaults: SharedArrayBuffer | undefined;

@@ -428,8 +428,8 @@ export class Handshakes {
    * engine.
    */
   #describeWrongEngine(from: NodeId, { engine }: Hello): string {
-    const { id, getEngineKind: getOwnEngineKind } = this.#options;
-    const ownEngineKind = getOwnEngineKind();
+    const { id, getEngineKind } = this.#options;
+    const ownEngineKind = getEngineKind();
     const [nodeToRestart, requiredEngine] = isVoter(this.#config, id) ? [from, ownEngineKind] : [id, engine];
     return `n${from} uses the storage engine "${engine}", but n${id} uses "${ownEngineKind}": start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
   }

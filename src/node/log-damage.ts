@@ -51,7 +51,7 @@ interface LossFile extends LossRecord {
    * The location at which the log must be truncated, stored as `segment` and `offset`. It is undefined once the truncation is
    * done.
    */
-  readonly truncateAt: TruncationPoint | undefined;
+  readonly truncationPoint: TruncationPoint | undefined;
 }
 
 export interface OpenedLog extends OpenWalResult {
@@ -82,7 +82,8 @@ export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
   const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
   let lossRecord = readLossFile(fs, directory);
-  if (lossRecord?.truncateAt !== undefined) lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncateAt);
+  if (lossRecord?.truncationPoint !== undefined)
+    lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncationPoint);
   try {
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: undefined };
   } catch (error) {
@@ -91,7 +92,7 @@ export function openLog(options: LogOptions): OpenedLog {
     const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
     if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage)))
       throw error;
-    writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.truncationPoint });
+    writeLossFile(fs, directory, { ...loss, truncationPoint: walDamage.truncationPoint });
     lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: getErrorMessage(error) };
   }
@@ -117,7 +118,7 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const lossRecord = createLossRecord(replay.entries.at(-1) ?? replay.base, replay.hardState, loss);
-  writeLossFile(fs, directory, { ...lossRecord, truncateAt: truncationPoint });
+  writeLossFile(fs, directory, { ...lossRecord, truncationPoint });
   truncateLog(fs, directory, lossRecord, truncationPoint);
   return true;
 }
@@ -134,7 +135,7 @@ export function mergeHardState(loss: LossRecord, hardState: HardState): HardStat
 
 /** Durably records a loss of entries that the leader has detected and local recovery has not. */
 export function recordLoss(fs: FileSystem, directory: string, loss: LossRecord): void {
-  writeLossFile(fs, directory, { ...loss, truncateAt: undefined });
+  writeLossFile(fs, directory, { ...loss, truncationPoint: undefined });
 }
 
 /** Deletes the loss record. Call it once the lost entries are durable again. */
@@ -149,7 +150,7 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
     quarantineDirectory: `${directory}/damaged`,
     truncationPoint,
   });
-  const lossRecord = { lostLog: loss.lostLog, vote: loss.vote, truncateAt: undefined };
+  const lossRecord = { lostLog: loss.lostLog, vote: loss.vote, truncationPoint: undefined };
   writeLossFile(fs, directory, lossRecord);
   return lossRecord;
 }
@@ -205,10 +206,10 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
   return decoded;
 }
 
-function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, truncateAt }: LossFile): void {
+function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, truncationPoint }: LossFile): void {
   const { term, lastTerm } = lostLog;
   const index = Number.isFinite(lostLog.index) ? { index: lostLog.index } : {};
-  writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term, lastTerm, vote, ...truncateAt });
+  writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term, lastTerm, vote, ...truncationPoint });
 }
 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
@@ -223,5 +224,5 @@ function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
     offset,
   } = readChecksummedJson(fs, path, LOSS_FILE_VALIDATOR);
   const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
-  return { lostLog: { index, term, lastTerm }, vote, truncateAt: truncationPoint };
+  return { lostLog: { index, term, lastTerm }, vote, truncationPoint };
 }

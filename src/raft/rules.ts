@@ -125,8 +125,8 @@ export const RULES = {
    * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from when the
    * last confirmed round was sent.
    */
-  hasLostQuorum: (state: { nowMs: number; quorumSentMs: number; electionMs: number }): boolean =>
-    state.nowMs - state.quorumSentMs >= state.electionMs,
+  hasLostQuorum: (state: { nowMs: number; quorumContactMs: number; electionMs: number }): boolean =>
+    state.nowMs - state.quorumContactMs >= state.electionMs,
 
   /** A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft #503). */
   isDiskTooSlow: (writeMs: number, storageStallMs: number): boolean => writeMs > storageStallMs,

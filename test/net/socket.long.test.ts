@@ -170,7 +170,7 @@ describe('SocketTransport with untrusted connections', () => {
     ],
   ])('closes the connection on %s, and accepts nothing after it', async (_name, parts, acceptedNumbers) => {
     // The timeouts are longer than the test, because they would close the connection whatever was sent on it.
-    const { node, port } = await startLoneNode({ handshakeMs: 600_000, pingMs: 600_000 });
+    const { node, port } = await startLoneNode({ handshakeTimeoutMs: 600_000, pingIntervalMs: 600_000 });
     const socket = await openSocket(port);
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
@@ -185,7 +185,7 @@ describe('SocketTransport with untrusted connections', () => {
 
   test('closes a connection that sends no handshake, or an incomplete one', async () => {
     const port = await findFreePorts(1);
-    const node = await TestNode.open(1, port, undefined, { handshakeMs: 50 });
+    const node = await TestNode.open(1, port, undefined, { handshakeTimeoutMs: 50 });
     cleanups.push(() => node.transport.close());
     const silentSocket = await openSocket(port);
     const slowSocket = await openSocket(port);
@@ -452,8 +452,8 @@ describe('SocketTransport', () => {
     const silentServer = createServer((socket) => void acceptedSockets.push(socket.resume()));
     silentServer.listen(ports[1], HOST);
     await once(silentServer, 'listening');
-    const first = await TestNode.open(1, ports[0], undefined, { pingMs: 5 });
-    const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] }, { pingMs: 5 });
+    const first = await TestNode.open(1, ports[0], undefined, { pingIntervalMs: 5 });
+    const third = await TestNode.open(3, ports[2], { id: 1, port: ports[0] }, { pingIntervalMs: 5 });
     cleanups.push(
       () => first.transport.close(),
       () => third.transport.close(),

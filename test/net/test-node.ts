@@ -53,13 +53,13 @@ export class TestNode {
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
-      handshakeMs: handshakeTimeoutMs = 5000,
-      pingMs: pingIntervalMs = 500,
+      handshakeTimeoutMs = 5000,
+      pingIntervalMs = 500,
       secret,
       shouldSendHello = false,
     }: {
-      readonly handshakeMs?: number;
-      readonly pingMs?: number;
+      readonly handshakeTimeoutMs?: number;
+      readonly pingIntervalMs?: number;
       readonly secret?: Uint8Array | undefined;
       /** Whether to send a `hello` on each new connection, as real nodes do. */
       readonly shouldSendHello?: boolean;

@@ -76,11 +76,11 @@ describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 1);
-    const { hardState, entries, lostLog, damageReason: damageMessage } = reopen(fs);
+    const { hardState, entries, lostLog, damageReason } = reopen(fs);
     expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
     expect(lostLog).toEqual({ index: 4, term: 3, lastTerm: 2 });
-    expect(damageMessage).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
+    expect(damageReason).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
     expect(fs.list('data/damaged')).toEqual(['000001.wal']);
     expect(reopen(fs)).toMatchObject({
       hardState: { term: 3, vote: 3 },

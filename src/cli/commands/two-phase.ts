@@ -106,7 +106,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     }));
     const shards = new Map(connections.entries());
     const protocol = new TwoPhaseCommit(shards, {
-      findShard: chooseShard,
+      findShard,
       generateCoordinatorName: () => name,
       clock: SYSTEM_CLOCK,
     });
@@ -150,7 +150,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 }
 
-function chooseShard({ start }: { readonly start: string }): number {
+function findShard({ start }: { readonly start: string }): number {
   return start === 'ann' ? 0 : 1;
 }
 

@@ -65,7 +65,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
     listen,
     name: args.text('name') ?? 'default',
     advertisedUrls: readAdvertisedUrls(args),
-    progressMs: readProgressIntervalMs(args),
+    progressIntervalMs: readProgressIntervalMs(args),
     isTimeStopped: isTimeStopped(args, context.env),
   };
   const log = createLogger(args, context);

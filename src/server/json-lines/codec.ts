@@ -104,16 +104,12 @@ function limitSize<T>(
   validator: Validator<T>,
   getSize: (value: T) => number,
   limit: keyof typeof LIMITS,
-  limitNameInError: string = limit,
 ): Validator<T> {
   return (value, name) => {
     const validated = validator(value, name);
     const size = getSize(validated);
     if (size <= LIMITS[limit]) return validated;
-    throw new OxideError(
-      'too_large',
-      `Cannot accept request: ${name} is ${size}, ${limitNameInError} is ${LIMITS[limit]}`,
-    );
+    throw new OxideError('too_large', `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`);
   };
 }
 
@@ -168,8 +164,7 @@ type OperationValidators = Readonly<Record<string, Validator<Request | ParsedReq
 function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: boolean): OperationValidators {
   const key = limitSize(decodeData, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(decodeData, ({ length }) => length, 'requestBytesMax');
-  // The error message calls this limit `scanRowsMax`, although its name in `LIMITS` is `scanKeysMax`.
-  const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanKeysMax', 'scanRowsMax'));
+  const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanKeysMax'));
   return {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }), (body) =>
       createParsedWrite(toPut(body), body.session, isBase64),

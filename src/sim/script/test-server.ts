@@ -25,7 +25,7 @@ export interface TestServerOptions {
   /** The name of the first member; the others are `NAME-2`, `NAME-3` and so on. Default: `n1`, `n2` and so on. */
   readonly name?: string | undefined;
   /** The interval of progress notifications for idle watches that request them. The default is ten minutes. */
-  readonly progressMs?: number | undefined;
+  readonly progressIntervalMs?: number | undefined;
 }
 
 /** How long `stop` waits for the responses to the last requests. */
@@ -107,7 +107,7 @@ export class TestServer {
     listen,
     advertisedUrls = [],
     name: firstMemberName,
-    progressMs: progressIntervalMs,
+    progressIntervalMs,
   }: TestServerOptions): Promise<void> {
     const isDown = (): boolean => this.#executor.isDown;
     this.cluster.onEvent(({ kind }) => {

@@ -86,7 +86,7 @@ export class DemoWorkload {
     const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
-    // `keepsAlive` is false because no caller waits for the workload, so its timer must not advance a stopped clock.
+    // `keepsProcessAlive` is false: no caller waits for the workload, so its timer must not advance a stopped clock.
     this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 

@@ -23,8 +23,8 @@ interface FlushOptions {
 }
 
 /**
- * Writes a checkpoint in steps for {@link CheckpointSteps}. If the generator fails or is aborted, it removes the files that it
- * wrote.
+ * Writes a checkpoint in steps for a `StepwiseCheckpointWriter`. If the generator fails or is aborted, it removes the files that
+ * it wrote.
  */
 export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
   const { tree, memtables, compactedRevision, checkpoint } = options;

@@ -171,7 +171,7 @@ describe('decodeRequest() rejects', () => {
     );
     expect(findRejection(buildScan(keyBytesMax + 2))).toContain('too_large: Cannot accept request: prefix is 65538');
     expect(findRejection(buildSet(requestBytesMax + 1))).toContain('value is 1572865, requestBytesMax is 1572864');
-    expect(findRejection(buildLimitedScan(scanKeysMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
+    expect(findRejection(buildLimitedScan(scanKeysMax + 1))).toContain('limit is 10001, scanKeysMax is 10000');
   });
 
   test('invalid UTF-8 at every position of a request', () => {
