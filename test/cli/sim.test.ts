@@ -34,6 +34,7 @@ describe('sim', () => {
       expect(code, out).toBe(0);
       const result: unknown = JSON.parse(out);
       expect(result).toMatchObject({ profile: 'core', seedsRun: 6, seedsRunTwice: 2, failures: [] });
+      expect(result).toMatchObject({ vacuous: expect.toSatisfy((count: number) => count < 3) });
       expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
         kind: 'sim',
         seedsRun: 6,
