@@ -87,10 +87,6 @@ const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
     ({ names }) =>
     (random) =>
       random.pick(names.filter((name) => name !== undefined)),
-  withPresenceByte:
-    ({ value }) =>
-    (random, depth) =>
-      shouldOmit(random, depth) ? undefined : compileGenerator(value)(random, depth),
   array:
     ({ item }) =>
     (random, depth) =>

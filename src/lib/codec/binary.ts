@@ -77,17 +77,6 @@ const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
     write: (writer, value: string) => writer.byte(names.indexOf(value)),
     read: (reader) => reader.enumName(names),
   }),
-  withPresenceByte({ value }) {
-    const encoding = compile(value);
-    return {
-      bytesMin: 1,
-      write(writer, item) {
-        writer.byte(item === undefined ? 0 : 1);
-        if (item !== undefined) encoding.write(writer, item);
-      },
-      read: (reader) => (reader.flags(1) === 0 ? undefined : encoding.read(reader)),
-    };
-  },
   array({ item, max }) {
     const encoding = compile(item);
     return {

@@ -22,7 +22,7 @@ export function describeFields({ fields, variant }: SchemaNodeOfKind<'struct'>):
 } {
   const emptyValue: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
   const descriptors = Object.entries(fields).map(([name, field], position) => {
-    const isOptional = field.kind === 'optional' || field.kind === 'withPresenceByte';
+    const isOptional = field.kind === 'optional';
     const defaultValue = isOptional ? undefined : getDefaultValue(field);
     if (field.kind !== 'optional' || field.missingAs === 'undefined') emptyValue[name] = defaultValue;
     return {

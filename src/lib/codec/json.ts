@@ -73,7 +73,6 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
       );
     },
   }),
-  withPresenceByte: ({ value }) => compile(value),
   array({ item, max }) {
     const encoding = compile(item);
     return {

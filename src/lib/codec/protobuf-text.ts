@@ -44,7 +44,6 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
       return toPascalCase(name);
     };
   },
-  withPresenceByte: ({ value }) => compileType(value),
   array: (schema) => compileType(wrapInStruct(schema)),
   struct: (schema) => declareMessage(schema, (scope) => formatFields(schema, scope)),
   variants: (schema) =>

@@ -18,7 +18,6 @@ interface Kinds {
   readonly bit: object;
   readonly literalTrue: object;
   readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
-  readonly withPresenceByte: { readonly value: SchemaNode };
   readonly array: { readonly item: SchemaNode; readonly max: number };
   /**
    * If the struct is a variant of a union, `variant` is the `kind` of its values. `name` is the name of its Protobuf message (see

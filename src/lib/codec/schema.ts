@@ -123,14 +123,6 @@ export function numbered<F extends Field>(number: number, field: F): F {
   return { ...field, number };
 }
 
-/**
- * A value or undefined. In the binary encoding, a leading byte tells whether the value is present. Unlike {@link optional} and
- * {@link orUndefined}, it can also be used outside a struct, for example as the item of a list.
- */
-export function withPresenceByte<T>(value: Schema<T>): Schema<T | undefined> {
-  return { kind: 'withPresenceByte', value };
-}
-
 /** @param max the maximum number of items. The decoder also rejects an item count that is too large for the remaining input. */
 export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[]> {
   return { kind: 'array', item, max, defaultValue: [] };

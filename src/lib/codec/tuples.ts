@@ -95,7 +95,6 @@ const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncod
     write: (name: string) => names.indexOf(name),
     read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? reject('a known enum value'),
   }),
-  withPresenceByte: ({ value }) => createNullableEncoding(compile(value)),
   array({ item, max }) {
     const { write, read } = compile(item);
     return {
