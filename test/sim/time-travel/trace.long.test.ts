@@ -1,8 +1,8 @@
-/** Tests that the memory of a trace is bounded, and that a trace matches its run with a second seed. */
+/** Tests that the memory of a trace is bounded, and that a trace matches its run under random faults. */
 import { expect, test, describe } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
-import { runCommands, withExecutor, expectTraceMatchesNodes } from './traced-executor.ts';
+import { runCommands, withExecutor, readLastFrame, runRandomCommands } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>
   withExecutor(
@@ -24,6 +24,35 @@ test('a long trace drops its oldest frames, but keeps the frame in which a viola
   ));
 
 describe('a trace', () => {
-  test('matches the status of the nodes and accounts for every message, under random faults with seed 2', () =>
-    expectTraceMatchesNodes(2));
+  test.each([1, 2])(
+    'matches the status of the nodes and accounts for every message, under random faults with seed %i',
+    (seed) =>
+      withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
+        await runRandomCommands(executor, seed, 25, () => {
+          const { servers } = readLastFrame(executor);
+          for (const { id, state, status } of executor.cluster.view().nodes) {
+            if (state !== 'running' || status === undefined) continue;
+            const { log, currentTerm, commitIndex } = defined(
+              servers.find((server) => server.id === id),
+              'server',
+            );
+            const { term, commit, first, last } = status.raft;
+            expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
+            // The status of a node contains only the last 16 entries of its log.
+            expect(log.slice(-16)).toMatchObject(
+              status.local.log.map((entry) => ({ index: entry.index, term: entry.term })),
+            );
+          }
+        });
+        const inFlightIds = new Set<number>();
+        for (const { sent, received, pending } of executor.time.trace()) {
+          for (const { id } of sent) inFlightIds.add(id);
+          expect(received.filter(({ id }) => !inFlightIds.delete(id))).toEqual([]);
+          for (const { message, status } of pending) if (status === 'lost') inFlightIds.delete(message.id);
+          expect(new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id))).toEqual(
+            inFlightIds,
+          );
+        }
+      }),
+  );
 });

@@ -4,7 +4,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
-import { runCommands, withExecutor, readLastFrame, expectTraceMatchesNodes } from './traced-executor.ts';
+import { runCommands, withExecutor, readLastFrame } from './traced-executor.ts';
 
 /** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
 const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
@@ -78,9 +78,6 @@ describe('a trace', () => {
       await runCommands(executor, `drop ${findMessage()?.selector}`);
       expect(findMessage()).toMatchObject({ status: 'lost', selector: undefined });
     }));
-
-  test('matches the status of the nodes and accounts for every message, under random faults with seed 1', () =>
-    expectTraceMatchesNodes(1));
 
   test('stays consistent with the run after undo, an action in the past, a replay of the recorded run, and a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {

@@ -1,5 +1,4 @@
 /** A traced cluster for tests, driven by the lines of a script or by random faults. */
-import { expect } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -70,35 +69,4 @@ export async function runRandomCommands(
 
 export function readLastFrame({ time }: Executor): Frame {
   return defined(time.trace().at(-1), 'frame');
-}
-
-/** Checks under random faults that the trace agrees with the status of the nodes, and loses track of no message. */
-export async function expectTraceMatchesNodes(seed: number): Promise<void> {
-  await withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
-    await runRandomCommands(executor, seed, 25, () => {
-      const { servers } = readLastFrame(executor);
-      for (const { id, state, status } of executor.cluster.view().nodes) {
-        if (state !== 'running' || status === undefined) continue;
-        const { log, currentTerm, commitIndex } = defined(
-          servers.find((server) => server.id === id),
-          'server',
-        );
-        const { term, commit, first, last } = status.raft;
-        expect([currentTerm, commitIndex, log.length]).toEqual([term, commit, last.index - first + 1]);
-        // The status of a node contains only the last 16 entries of its log.
-        expect(log.slice(-16)).toMatchObject(
-          status.local.log.map((entry) => ({ index: entry.index, term: entry.term })),
-        );
-      }
-    });
-    const inFlightIds = new Set<number>();
-    for (const { sent, received, pending } of executor.time.trace()) {
-      for (const { id } of sent) inFlightIds.add(id);
-      expect(received.filter(({ id }) => !inFlightIds.delete(id))).toEqual([]);
-      for (const { message, status } of pending) if (status === 'lost') inFlightIds.delete(message.id);
-      expect(new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id))).toEqual(
-        inFlightIds,
-      );
-    }
-  });
 }
