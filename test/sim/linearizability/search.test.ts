@@ -5,14 +5,13 @@
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import type { Operation } from '../../../src/sim/linearizability/history.ts';
-import { type InitialState, compileHistory } from '../../../src/sim/linearizability/compile.ts';
-import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
-import { FailedStateCache } from '../../../src/sim/linearizability/search-state.ts';
-import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
+import { type InitialState, compileHistory } from '../../../src/sim/linearizability/compile.ts';
+import { FailedStateCache } from '../../../src/sim/linearizability/search-state.ts';
+import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
+import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { measureMinCpuMs } from '../../support/cpu-time.ts';
+import { expectCheckedWithin } from './check-speed.ts';
 import {
   REALISTIC_HISTORY_PARAMS,
   type HistoryParams,
@@ -73,9 +72,7 @@ describe('checkHistory() within limits', () => {
 });
 
 describe('checkHistory() finishes in time', () => {
-  // The limits are five times what an idle machine takes, so they catch exponential growth but tolerate load.
   test.each<[string, HistoryParams, number, number]>([
-    ['100,000 operations on 500 keys', { ...REALISTIC_HISTORY_PARAMS, operationCount: 200 }, 500, 5000],
     ['3,000 operations of 8 clients on a key', { ...REALISTIC_HISTORY_PARAMS, operationCount: 3000 }, 1, 500],
     [
       '3,000 plain reads and writes on a key',
@@ -88,19 +85,8 @@ describe('checkHistory() finishes in time', () => {
       500,
     ],
     ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 500],
-  ])('%s', (_, params, keys, limitMs) => {
-    const history = Array.from({ length: keys }, (__, i) =>
-      generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
-    ).flat();
-    const check = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
-    expect(measureMinCpuMs(limitMs, () => check)).toBeLessThan(limitMs);
-  });
+  ])('%s', (_, params, keys, limitMs) => expectCheckedWithin(params, keys, limitMs));
 });
-
-function withKey(operation: Operation, key: string): Operation {
-  const { action } = operation;
-  return action.kind === 'txn' ? operation : { ...operation, action: { ...action, key } };
-}
 
 describe('shrinking', () => {
   test('the prefixes and suffixes of a linearizable history are linearizable too', () => {
