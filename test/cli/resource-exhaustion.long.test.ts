@@ -12,8 +12,6 @@ import { probeMount, requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEY_COUNT = 60;
-/** The time within which a write must be rejected while a resource is exhausted. */
-const REJECT_TIMEOUT_MS = 1000;
 /** The time within which writes must succeed again once the resource is available. */
 const RECOVERY_TIMEOUT_MS = 15_000;
 
@@ -113,7 +111,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
   });
 
   test.each(ENGINES)(
-    'serves reads at every node, rejects writes at once, and accepts them again when there is space (%s)',
+    'serves reads at every node, rejects writes, and accepts them again when there is space (%s)',
     async (engine) => {
       const port = await findFreePorts(3);
       const data = join(directory, 'data');
@@ -129,9 +127,8 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
-          const startedMs = performance.now();
+          // test/node/resource-exhaustion.long.test.ts checks in virtual time that the rejection comes at once.
           expect(await client.set('refused')).toContain('storage_full');
-          expect(performance.now() - startedMs).toBeLessThan(REJECT_TIMEOUT_MS);
           expect(await client.get('k1')).toContain('vvv');
         }
         await new Promise((resolve) => setTimeout(resolve, 500));
