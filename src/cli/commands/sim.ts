@@ -138,6 +138,7 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
     );
     if (failure !== undefined)
       for (const line of describeFailure({ seed, failure }, undefined, fuzzRun)) out.line(line);
+    else if (report.isVacuous) out.line('This run made too little progress to test anything.');
   }
   return failure === undefined ? EXIT.ok : EXIT.failed;
 }
