@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test, describe } from 'vitest';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { startCluster, until } from './cluster/support.ts';
 import { installNode, installPackage } from './support/npm-packages.ts';
@@ -19,6 +19,7 @@ import {
   raiseTimeLimit,
   runAndReadOutput,
   startServerProgram,
+  expectDocumentedOutput,
 } from './support/readme.ts';
 import { requirePrograms } from './support/requirements.ts';
 
@@ -129,4 +130,35 @@ test('three terminals form a cluster, which answers the documented requests', re
     transcript += prompt + (await runShell(localize(command)).finished).out;
   expect(transcript).toContain('hello');
   expect(transcript).toBe(requests);
+});
+
+describe('the documentation', () => {
+  // The first program runs in readme.test.ts.
+  test.each(
+    findCodeBlocks('run')
+      .map((_code, index) => index + 1)
+      .slice(1),
+  )('program %i prints what its comments say', (number) => expectDocumentedOutput(number, folder));
+
+  test('the example that uses node:test passes', async () => {
+    writeFileSync(join(folder, 'counter.mjs'), findCodeBlocks('node-test').join(''));
+    expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
+  });
+
+  test('has a shell script that starts a cluster, writes a key and exits', async () => {
+    const port = await findFreePorts(3);
+    const [documentedScript = ''] = findCodeBlocks('start-and-write');
+    const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
+    const localScript = documentedScript
+      .replaceAll('npx oxide-kv', `node ${program}`)
+      .replace(' serve ', ` serve --client-port ${port} `);
+    const env = { ...process.env, OXIDE_KV_ENDPOINT: `127.0.0.1:${port}` };
+    const result = spawnSync('sh', ['-ec', localScript], {
+      cwd: folder,
+      env,
+      encoding: 'utf8',
+      timeout: 60_000,
+    });
+    expect(result).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
+  });
 });

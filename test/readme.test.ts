@@ -2,7 +2,6 @@
  * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a tag, such
  * as `run` or `server`, after the language name.
  */
-import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
@@ -13,17 +12,14 @@ import { readArgs } from '../src/cli/args.ts';
 import { CLI_COMMANDS } from '../src/cli/main.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { until } from './cluster/support.ts';
-import { findFreePorts } from './support/ports.ts';
 import {
   PAGES,
-  ROOT,
   maskNumbers,
+  expectDocumentedOutput,
   findCodeBlocks,
   makeProject,
-  runAndReadOutput,
   startServerProgram,
 } from './support/readme.ts';
-import { LONG, markMatchingTestsAsLong } from './support/long.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
 interface ConsoleStep {
@@ -60,16 +56,7 @@ describe('the documentation', () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  test.each(findCodeBlocks('run').map((code, index) => [index + 1, code] as const))(
-    'program %i prints what its comments say',
-    markMatchingTestsAsLong(/program (?!1 )/),
-    async (number, code) => {
-      const file = `program-${number}.mjs`;
-      writeFileSync(join(folder, file), code);
-      const expectedLines = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
-      expect(await runAndReadOutput([file], folder)).toBe(expectedLines.join(''));
-    },
-  );
+  test('program 1 prints what its comments say', () => expectDocumentedOutput(1, folder));
 
   test('one application server wins the leader lock, and the other takes over when the lock is deleted', async () => {
     const servers = [1, 2].map((id) => startServerProgram(findCodeBlocks('lead').join(''), folder, getAddress(id)));
@@ -91,11 +78,6 @@ describe('the documentation', () => {
     await until('the server has seen the change', () => lines.length === 2);
     expect(lines).toEqual(['The color is green', 'The color is blue']);
     await client.clear('');
-  });
-
-  test('the example that uses node:test passes', LONG, async () => {
-    writeFileSync(join(folder, 'counter.mjs'), findCodeBlocks('node-test').join(''));
-    expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
   test('the demo script prints the documented output', async () => {
@@ -138,23 +120,6 @@ describe('the documentation', () => {
     const args = step?.command.split(' ').slice(2) ?? [];
     const result = await runInProcess(args.map((arg) => (arg === 'history.jsonl' ? file : arg)));
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
-  });
-
-  test('has a shell script that starts a cluster, writes a key and exits', LONG, async () => {
-    const port = await findFreePorts(3);
-    const [documentedScript = ''] = findCodeBlocks('start-and-write');
-    const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
-    const localScript = documentedScript
-      .replaceAll('npx oxide-kv', `node ${program}`)
-      .replace(' serve ', ` serve --client-port ${port} `);
-    const env = { ...process.env, OXIDE_KV_ENDPOINT: `127.0.0.1:${port}` };
-    const result = spawnSync('sh', ['-ec', localScript], {
-      cwd: folder,
-      env,
-      encoding: 'utf8',
-      timeout: 60_000,
-    });
-    expect(result).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
   });
 
   test('mentions only commands and options that exist', async () => {

@@ -1,4 +1,4 @@
-/** Runs the resource exhaustion attack with random seeds. `npm test` runs it with fixed seeds. */
+/** Runs the resource exhaustion attack with many seeds, most of them random. `npm test` runs it with a few fixed seeds. */
 import { test } from 'vitest';
 import { attackByExhaustion } from './exhaustion-attack.ts';
 
@@ -12,3 +12,7 @@ test(
     for (let seed = FIRST_SEED; seed < FIRST_SEED + SEED_COUNT; seed++) attackByExhaustion(seed);
   },
 );
+
+test('a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes: seeds 21 to 120', () => {
+  for (let seed = 21; seed <= 120; seed++) attackByExhaustion(seed);
+});

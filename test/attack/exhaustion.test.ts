@@ -1,15 +1,7 @@
-/** Runs the resource exhaustion attack with fixed seeds. `exhaustion.long.test.ts` runs it with more, random seeds. */
+/** Runs the resource exhaustion attack with fixed seeds. `exhaustion.long.test.ts` runs it with many more seeds. */
 import { test } from 'vitest';
 import { attackByExhaustion } from './exhaustion-attack.ts';
-import { markMatchingTestsAsLong } from '../support/long.ts';
 
-test.each([
-  [1, 20],
-  [21, 120],
-])(
-  'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes: seeds %i to %i',
-  markMatchingTestsAsLong(/seeds 21/),
-  (firstSeed, lastSeed) => {
-    for (let seed = firstSeed; seed <= lastSeed; seed++) attackByExhaustion(seed);
-  },
-);
+test('a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes: seeds 1 to 20', () => {
+  for (let seed = 1; seed <= 20; seed++) attackByExhaustion(seed);
+});

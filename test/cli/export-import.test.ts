@@ -1,50 +1,23 @@
 /** Tests that `oxide-kv export` and `import` round-trip a consistent copy of all keys, and that invalid lines are reported. */
-import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   readdirSync,
-  rmSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { readFile, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import type { ClusterClient } from '../../src/client/api.ts';
-import { Cluster } from '../../src/index.ts';
+import { describe, expect, test, vi } from 'vitest';
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { run } from '../../src/cli/main.ts';
 import { openOutput } from '../../src/cli/output-file.ts';
-import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
-import { LONG } from '../support/long.ts';
+import { folder, cluster, client, endpoint, runCommand, useCluster } from './export-fixture.ts';
+import { createFakeContext } from './fake-context.ts';
 
-let folder = '';
-let cluster: Cluster;
-let client: ClusterClient;
-let endpoint = '';
-
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-export-'));
-  cluster = await Cluster.start({ nodes: 1, clientPorts: true });
-  await cluster.leader();
-  client = cluster.client();
-  endpoint = cluster.node(1).client;
-});
-
-afterAll(async () => {
-  await cluster.stop();
-  rmSync(folder, { recursive: true, force: true });
-});
-
-async function runCommand(argv: readonly string[], stdin = ''): Promise<CommandResult> {
-  return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
-}
+useCluster();
 
 async function scanKeyValues(prefix: string): Promise<readonly (readonly [string, string])[]> {
   const keyValues = await client.scan(prefix, { limit: 10_000 });
@@ -89,18 +62,6 @@ describe('oxide-kv export and import', () => {
     expect((await runCommand(['import', '-'], readFileSync(file, 'utf8'))).code).toBe(0);
     expect((await runCommand(['import', file])).code).toBe(0);
     expect(await scanKeyValues('trip/')).toEqual(storedKeyValues);
-  });
-
-  test('many keys and large values are imported in batches and exported in pages', LONG, async () => {
-    const largeValue = 'x'.repeat(700_000);
-    const lines = Array.from({ length: 1000 }, (_, i) => JSON.stringify({ key: `many/${i}`, value: `v${i}` }));
-    for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
-    const imported = await runCommand(['import', '-', '--json'], lines.join('\n'));
-    expect(JSON.parse(imported.out)).toEqual({ ok: true, lines: 1003, keys: 1003, skipped: 0, set: 1003 });
-    const { code, out, err } = await runCommand(['export', '-', '--prefix', 'many/']);
-    expect(code).toBe(0);
-    expect(err).toMatch(/^Exported 1,003 keys \(2\.0 MiB\) as of revision \d+\n$/);
-    expect(out.trimEnd().split('\n')).toEqual(lines.toSorted());
   });
 
   test('an export sees a single revision despite concurrent writes', async () => {
@@ -182,35 +143,6 @@ describe('oxide-kv export and import', () => {
     expect(longLineResult.err).toContain('line 2: it is longer than 16777216 bytes');
   });
 
-  test(
-    'import reads a named pipe only once, and export and snapshot save write to one without a temporary file',
-    LONG,
-    async () => {
-      const pipe = join(folder, 'pipe');
-      execFileSync('mkfifo', [pipe]);
-      const lines = '{"key":"pipe/a","value":"1"}\n{"key":"pipe/b","value":"2"}\n';
-      const [imported] = await Promise.all([runCommand(['import', pipe]), writeFile(pipe, lines)]);
-      expect(imported).toEqual({ code: 0, out: 'Imported 2 keys\n', err: '' });
-      const [exported, text] = await Promise.all([
-        runCommand(['export', pipe, '--prefix', 'pipe/']),
-        readFile(pipe, 'utf8'),
-      ]);
-      expect(exported).toMatchObject({ code: 0, err: '' });
-      expect(text).toBe(lines);
-      const [emptyExport, emptyText] = await Promise.all([
-        runCommand(['export', pipe, '--prefix', 'none/']),
-        readFile(pipe, 'utf8'),
-      ]);
-      expect([emptyExport.code, emptyText]).toEqual([0, '']);
-      const [saved, snapshot] = await Promise.all([runCommand(['snapshot', 'save', pipe]), readFile(pipe)]);
-      expect(saved).toMatchObject({ code: 0, err: '' });
-      // A backup consists of 4096-byte pages and a 32-byte SHA-256 checksum.
-      expect(snapshot.length % 4096).toBe(32);
-      expect(lstatSync(pipe).isFIFO()).toBe(true);
-      expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
-    },
-  );
-
   test('an export to /dev/stdout writes only the keys there, and does not replace that path', async () => {
     await client.set('standard/a', '1');
     const { code, out, err } = await runCommand(['export', '/dev/stdout', '--prefix', 'standard/']);
@@ -237,17 +169,6 @@ describe('oxide-kv export and import', () => {
     chmodSync(file, 0o640);
     expect((await runCommand(['export', file])).code).toBe(0);
     expect(lstatSync(file).mode & 0o777).toBe(0o640);
-  });
-
-  test('two concurrent exports to one path both succeed, and leave no temporary files behind', LONG, async () => {
-    const outputFolder = join(folder, 'own');
-    mkdirSync(outputFolder);
-    const results = await Promise.all([1, 2].map(() => runCommand(['export', join(outputFolder, 'a')])));
-    expect(results.map(({ code }) => code)).toEqual([0, 0]);
-    // This export fails because its target is a directory. It must not leave a temporary file behind either.
-    mkdirSync(join(outputFolder, 'b'));
-    expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(1);
-    expect(readdirSync(outputFolder)).toEqual(['a', 'b']);
   });
 
   test('a partially written output file is removed when the process exits', async () => {

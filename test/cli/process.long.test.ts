@@ -5,12 +5,13 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
-import { until } from '../cluster/support.ts';
+import { afterAll, describe, expect, onTestFinished, test, beforeAll } from 'vitest';
+import { until, runProgram } from '../cluster/support.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { openPty } from '../support/pty.ts';
 import { runInProcess } from './fake-context.ts';
-import { BIN, CliProcess } from './processes.ts';
+import { BIN, CliProcess, runCli } from './processes.ts';
+import { waitForReadyLine, startServe } from './serve-fixture.ts';
 
 const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
 afterAll(() => rm(directory, { recursive: true, force: true }));
@@ -192,4 +193,100 @@ describe('the temporary data directory of a demo', () => {
     expect([0, 130, 'SIGINT']).toContain((await demo.finished).exitStatus);
     expect(readdirSync(TMPDIR)).toEqual([]);
   });
+});
+
+describe('serve', () => {
+  let server: CliProcess;
+  let port = 0;
+  let env: Record<string, string> = {};
+
+  beforeAll(async () => {
+    ({ server, port, env } = await startServe(join(directory, 'serve')));
+  });
+
+  afterAll(async () => {
+    await server.stop('SIGKILL');
+  });
+
+  test('unusual keys round-trip unchanged', async () => {
+    const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];
+    const sets = await Promise.all(keys.map((key) => runInProcess(['set', `odd/${key}`, key], { env })));
+    expect(sets.map(({ code }) => code)).toEqual(keys.map(() => 0));
+    const gets = await Promise.all(keys.map((key) => runInProcess(['get', `odd/${key}`], { env })));
+    expect(gets.map(({ out }) => out)).toEqual(keys);
+    expect((await runCli(['get', 'odd/é😀'], { env })).out).toBe('é😀');
+    const lines = (await runInProcess(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
+    expect(lines).toHaveLength(keys.length);
+    const limited = await runInProcess(['scan', 'odd/', '--limit', '2', '--keys-only'], { env });
+    expect(limited.out).toBe('odd/\u001b[2J\nodd/ \n');
+    expect(limited.err).toContain('there are more');
+  });
+
+  test('a client that was not closed does not keep the process alive', async () => {
+    const { code, out } = await runProgram(`
+      const client = await connect(${JSON.stringify(env['OXIDE_KV_ENDPOINT'])});
+      await client.set('open', 'yes');
+      console.log(await client.getText('open'));
+    `);
+    expect({ code, out }).toEqual({ code: 0, out: 'yes\n' });
+  });
+
+  test('scan ends quietly when its reader closes the pipe', async () => {
+    const stdin = 'x'.repeat(300_000);
+    for (const key of ['big/1', 'big/2', 'big/3']) {
+      expect(await runInProcess(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
+    }
+    const scan = new CliProcess(['scan', 'big/'], { env });
+    scan.child.stdout.once('data', () => scan.child.stdout.destroy());
+    expect(await scan.finished).toMatchObject({ exitStatus: 0, err: '' });
+  });
+
+  test('moves to the next free range of ports if a port is taken, or fails with --strict-ports', async () => {
+    const strictResult = await runInProcess([
+      'serve',
+      '--strict-ports',
+      '--data',
+      join(directory, 'strict'),
+      '--client-port',
+      String(port),
+    ]);
+    expect(strictResult).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
+    expect(strictResult.err).toContain(String(port));
+    const args = ['serve', '--json', '--nodes', '1', '--data', join(directory, 'next'), '--client-port', String(port)];
+    const secondServer = new CliProcess(args);
+    const { nodes } = await waitForReadyLine(secondServer);
+    expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
+    expect(secondServer.err).toContain(`port ${port} or one after it is taken`);
+    expect((await secondServer.stop('SIGINT')).exitStatus).toBe(0);
+  });
+
+  test('starts as many nodes as an existing data directory has', async () => {
+    const restartedServer = new CliProcess([
+      'serve',
+      '--json',
+      '--data',
+      join(directory, 'next'),
+      '--client-port',
+      '0',
+    ]);
+    expect((await waitForReadyLine(restartedServer)).nodes).toHaveLength(1);
+    expect((await restartedServer.stop()).exitStatus).toBe(0);
+  });
+});
+
+describe('demo without a terminal', () => {
+  test.each([
+    ['real', []],
+    ['simulated', ['--simulated']],
+  ])(
+    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %s cluster',
+    async (_, options) => {
+      const port = String(await findFreePorts(1));
+      const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
+      await demo.waitForOutput(/leader/);
+      const { exitStatus, err } = await demo.stop('SIGINT');
+      expect(exitStatus).toBe(0);
+      expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
+    },
+  );
 });

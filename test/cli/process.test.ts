@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
-import { runProgram, until } from '../cluster/support.ts';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
+import { until } from '../cluster/support.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { startServe } from './serve-fixture.ts';
 import { runInProcess } from './fake-context.ts';
 import { BIN, runCli, CliProcess } from './processes.ts';
 
@@ -86,16 +86,6 @@ describe('without a server', () => {
   });
 });
 
-interface ReadyEvent {
-  readonly leader: number;
-  readonly nodes: readonly { readonly id: number; readonly client: string }[];
-}
-
-async function waitForReadyLine(server: CliProcess): Promise<ReadyEvent> {
-  const match = await server.waitForOutput(/^(\{"event":"ready".*\})\n/m);
-  return JSON.parse(match[1] ?? '');
-}
-
 describe('serve', () => {
   let server: CliProcess;
   let dataDir = '';
@@ -104,12 +94,7 @@ describe('serve', () => {
 
   beforeAll(async () => {
     dataDir = join(directory, 'serve');
-    port = await findFreePorts(3);
-    server = new CliProcess(['serve', '--json', '--data', dataDir, '--client-port', String(port)]);
-    const ready = await waitForReadyLine(server);
-    expect(ready.nodes).toEqual([0, 1, 2].map((i) => ({ id: i + 1, client: `127.0.0.1:${port + i}` })));
-    expect([1, 2, 3]).toContain(ready.leader);
-    env = { OXIDE_KV_ENDPOINT: ready.nodes.map(({ client }) => client).join(',') };
+    ({ server, port, env } = await startServe(dataDir));
   });
 
   afterAll(async () => {
@@ -187,39 +172,6 @@ describe('serve', () => {
     });
   });
 
-  test('unusual keys round-trip unchanged', LONG, async () => {
-    const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];
-    const sets = await Promise.all(keys.map((key) => runInProcess(['set', `odd/${key}`, key], { env })));
-    expect(sets.map(({ code }) => code)).toEqual(keys.map(() => 0));
-    const gets = await Promise.all(keys.map((key) => runInProcess(['get', `odd/${key}`], { env })));
-    expect(gets.map(({ out }) => out)).toEqual(keys);
-    expect((await runCli(['get', 'odd/é😀'], { env })).out).toBe('é😀');
-    const lines = (await runInProcess(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
-    expect(lines).toHaveLength(keys.length);
-    const limited = await runInProcess(['scan', 'odd/', '--limit', '2', '--keys-only'], { env });
-    expect(limited.out).toBe('odd/\u001b[2J\nodd/ \n');
-    expect(limited.err).toContain('there are more');
-  });
-
-  test('a client that was not closed does not keep the process alive', LONG, async () => {
-    const { code, out } = await runProgram(`
-      const client = await connect(${JSON.stringify(env['OXIDE_KV_ENDPOINT'])});
-      await client.set('open', 'yes');
-      console.log(await client.getText('open'));
-    `);
-    expect({ code, out }).toEqual({ code: 0, out: 'yes\n' });
-  });
-
-  test('scan ends quietly when its reader closes the pipe', LONG, async () => {
-    const stdin = 'x'.repeat(300_000);
-    for (const key of ['big/1', 'big/2', 'big/3']) {
-      expect(await runInProcess(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
-    }
-    const scan = new CliProcess(['scan', 'big/'], { env });
-    scan.child.stdout.once('data', () => scan.child.stdout.destroy());
-    expect(await scan.finished).toMatchObject({ exitStatus: 0, err: '' });
-  });
-
   test('status shows every node, whichever node is queried', async () => {
     const allEndpointsResult = await runInProcess(['status'], { env });
     expect(allEndpointsResult.code).toBe(0);
@@ -235,38 +187,6 @@ describe('serve', () => {
     const followerResult = await runInProcess(['status', '-e', follower], { env });
     expect(followerResult.code).toBe(0);
     expect(followerResult.out.trimEnd().split('\n')).toHaveLength(5);
-  });
-
-  test('moves to the next free range of ports if a port is taken, or fails with --strict-ports', LONG, async () => {
-    const strictResult = await runInProcess([
-      'serve',
-      '--strict-ports',
-      '--data',
-      join(directory, 'strict'),
-      '--client-port',
-      String(port),
-    ]);
-    expect(strictResult).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
-    expect(strictResult.err).toContain(String(port));
-    const args = ['serve', '--json', '--nodes', '1', '--data', join(directory, 'next'), '--client-port', String(port)];
-    const secondServer = new CliProcess(args);
-    const { nodes } = await waitForReadyLine(secondServer);
-    expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
-    expect(secondServer.err).toContain(`port ${port} or one after it is taken`);
-    expect((await secondServer.stop('SIGINT')).exitStatus).toBe(0);
-  });
-
-  test('starts as many nodes as an existing data directory has', LONG, async () => {
-    const restartedServer = new CliProcess([
-      'serve',
-      '--json',
-      '--data',
-      join(directory, 'next'),
-      '--client-port',
-      '0',
-    ]);
-    expect((await waitForReadyLine(restartedServer)).nodes).toHaveLength(1);
-    expect((await restartedServer.stop()).exitStatus).toBe(0);
   });
 
   test('a data directory that is in use is rejected with a one-line message', async () => {
@@ -334,22 +254,6 @@ test('node: three processes form a cluster, and two of them continue without the
 });
 
 describe('demo without a terminal', () => {
-  test.each([
-    ['real', []],
-    ['simulated', ['--simulated']],
-  ])(
-    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %s cluster',
-    markMatchingTestsAsLong(/real cluster/),
-    async (_, options) => {
-      const port = String(await findFreePorts(1));
-      const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
-      await demo.waitForOutput(/leader/);
-      const { exitStatus, err } = await demo.stop('SIGINT');
-      expect(exitStatus).toBe(0);
-      expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
-    },
-  );
-
   test('--json prints one object per line, and the data directory is removed on SIGTERM', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await findFreePorts(1))];

@@ -8,12 +8,8 @@ import { PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
-import { until } from '../cluster/support.ts';
 import { createNumberedEnvelope } from '../conformance/transport.ts';
-import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
-import { CliProcess } from './processes.ts';
-import { LONG } from '../support/long.ts';
 
 let directory = '';
 const resolvePath = (name: string): string => join(directory, name);
@@ -27,7 +23,6 @@ function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
   await writeFile(resolvePath('secret'), new Uint8Array(32).fill(1));
-  await writeFile(resolvePath('other'), new Uint8Array(32).fill(2));
   await writeFile(resolvePath('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
 });
 
@@ -50,43 +45,6 @@ describe('node --secret', () => {
     expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
     expect(() => parseListenAddresses('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
-  });
-
-  test('rejects a node with a different secret, and both sides report the reason', LONG, async () => {
-    const basePort = await findFreePorts(6);
-    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
-    const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
-    const nodes = ['secret', 'secret', 'other'].map(
-      (secret, i) =>
-        new CliProcess(
-          [
-            'node',
-            '--addr',
-            addresses[i] ?? '',
-            '--client-addr',
-            clients[i] ?? '',
-            '--secret',
-            resolvePath(secret),
-          ].concat(['--data', resolvePath(`node-${i}`), '--peers'], addresses),
-        ),
-    );
-    const readStatusOutput = async (i: number): Promise<string> =>
-      (await runInProcess(['status', '-e', clients[i] ?? ''])).out;
-    try {
-      await Promise.all(nodes.map((each) => each.waitForOutput(/for nodes/)));
-      expect(await runInProcess(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
-      await until('both sides report the different secret', async () => {
-        const [first, third] = [await readStatusOutput(0), await readStatusOutput(2)];
-        return (
-          /^n1\b.*: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(first) &&
-          /^n1\b.*: It cannot reach n3 at .*: it has another secret$/m.test(first) &&
-          /^n3: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(third) &&
-          /^n3: It cannot reach n1 at .*: it has another secret$/m.test(third)
-        );
-      });
-    } finally {
-      await Promise.all(nodes.map((each) => each.stop('SIGKILL')));
-    }
   });
 });
 

@@ -3,17 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { run } from '../../src/cli/main.ts';
-import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
-
-async function runSim(...argv: readonly string[]): Promise<CommandResult> {
-  return await runInProcess(['sim', ...argv]);
-}
-
-/** Removes the timings from the output. */
-function stripTimings(text: string): string {
-  return text.replace(/ in \S+ s \(\d+ ×\)/, '');
-}
+import { runSim } from './sim-fixture.ts';
 
 describe('sim', () => {
   test('runs every seed on several threads, and appends the totals to the results file', async () => {
@@ -56,28 +46,6 @@ describe('sim', () => {
     expect(replayed.code).toBe(1);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   }, 120_000);
-
-  test('reports the violation immediately on Ctrl-C, without shrinking the fault script', async () => {
-    const controller = new AbortController();
-    const stopped = new Promise<void>((resolve) => {
-      controller.signal.addEventListener('abort', () => resolve());
-    });
-    const context = {
-      ...createFakeContext({}),
-      // Ctrl-C arrives just after the first violation has ended the run.
-      watchSignals: () => ({ stopped, isStopped: false, release: () => controller.abort() }),
-    };
-    const argv = ['sim', '--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1'];
-    expect(await run(argv, context)).toBe(130);
-    expect(context.outSink.text).toMatch(/^Seed \d+ violates [a-z]+[^]*^Script \(\d+ faults\):$/m);
-  }, 120_000);
-
-  test('prints the same trace for a seed every time', async () => {
-    const first = await runSim('--seed', '17', '--trace');
-    expect(first.code).toBe(0);
-    expect(first.out.split('\n').length).toBeGreaterThan(100);
-    expect(stripTimings((await runSim('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
-  }, 60_000);
 
   test('--broken list prints the bugs that can be injected', async () => {
     const { out } = await runSim('--broken', 'list');

@@ -1,36 +1,8 @@
-/** Tests `--transport` in `serve` and `demo`, in this process. */
-import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
+/** Tests that `serve` and `demo` reject a wrong use of `--transport`. */
+import { expect, test } from 'vitest';
 import { EXIT } from '../../src/cli/failure.ts';
 import { run } from '../../src/cli/main.ts';
-import { Cluster } from '../../src/cluster/cluster.ts';
-import { temporaryDirectory, until } from '../cluster/support.ts';
 import { createFakeContext } from './fake-context.ts';
-import { markMatchingTestsAsLong } from '../support/long.ts';
-
-test.each(['serve', 'demo'])(
-  '%s --transport tcp starts a cluster on sockets',
-  markMatchingTestsAsLong(/demo/),
-  async (command) => {
-    const start = vi.spyOn(Cluster, 'start');
-    onTestFinished(() => start.mockRestore());
-    const signals = new EventTarget();
-    const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
-    const context = createFakeContext({});
-    const options = ['--nodes', '2', '--client-port', '0', '--data', join(temporaryDirectory(), 'data')];
-    const exitCode = run([command, '--transport', 'tcp', '--json', ...options], {
-      ...context,
-      watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
-    });
-    try {
-      await until('a leader is reported', () => context.outSink.text.includes('leader'));
-      expect(start).toHaveBeenCalledWith(expect.objectContaining({ transport: 'tcp' }));
-    } finally {
-      signals.dispatchEvent(new Event('stop'));
-      await exitCode;
-    }
-  },
-);
 
 test.each([
   ['serve --transport udp', 'Option --transport is "udp", expected channel or tcp'],

@@ -1,7 +1,10 @@
-/** Tests the client ports of a cluster whose members change. */
-import { expect, onTestFinished, test } from 'vitest';
+/** Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves probes. */
+import { expect, onTestFinished, test, describe } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { sleep, startCluster } from './support.ts';
+import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
+import { at } from '../../src/lib/assert.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { sleep, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
 
 test('a client switches to another member after the node that it connected to is replaced', async () => {
   const cluster = await startCluster({ clientPorts: true });
@@ -12,4 +15,87 @@ test('a client switches to another member after the node that it connected to is
   await sleep(700);
   await cluster.replaceNode(1);
   expect(await client.getText('a')).toBe('1');
+});
+
+describe('Cluster servers', () => {
+  test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
+    const cluster = await startCluster({
+      nodes: 2,
+      clientPorts: { basePort: await findFreePorts(2), forward: false },
+    });
+    const leader = await cluster.leader();
+    const [follower] = listFollowers(cluster);
+    const address = follower?.client ?? '';
+    await until('the follower knows where the leader listens', async () => {
+      const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
+      return JSON.stringify(response).includes(leader.client);
+    });
+    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
+      error: 'Not a leader. Please connect to the leader node.',
+      code: 'not_leader',
+      leader: { id: leader.id, client: leader.client },
+    });
+    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
+      status: 'ok',
+    });
+    // A client that knows only a follower finds the leader from that response.
+    const client = await connect([address]);
+    onTestFinished(() => client.close());
+    expect(await client.getText('a')).toBe('1');
+  });
+
+  test('serve health probes at a separate address, with one port per node', async () => {
+    const port = await findFreePorts(2);
+    const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
+    const fetchReadyz = async (i: number): Promise<string> =>
+      fetch(`http://127.0.0.1:${port + i}/readyz`).then((response) => response.text());
+    await until('both are ready', async () => (await fetchReadyz(0)) === 'ok\n' && (await fetchReadyz(1)) === 'ok\n');
+    await cluster.node(1).crash();
+    await expect(fetchReadyz(0)).rejects.toThrow('fetch failed');
+    await cluster.node(1).restart();
+    expect(await fetchReadyz(0)).toMatch(/^(?:ok|It .*)\n$/);
+  });
+});
+
+describe('startStandaloneNode()', () => {
+  test('forms a cluster over TCP that keeps working while one node is stopped, and lets that node rejoin', async () => {
+    const directory = temporaryDirectory();
+    const basePort = await findFreePorts(6);
+    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
+    const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
+    const start = async (id: number): Promise<StandaloneNode> => {
+      const node = await startStandaloneNode({
+        id,
+        addr: at(addresses, id - 1),
+        clientAddr: at(clientAddresses, id - 1),
+        peers: addresses.map((addr, i) => ({ id: i + 1, addr })).filter((peer) => peer.id !== id),
+        dataDir: `${directory}/${id}`,
+        forward: true,
+      });
+      onTestFinished(() => node.stop());
+      return node;
+    };
+    const nodes = await Promise.all([1, 2, 3].map(start));
+    const messages: string[] = [];
+    for (const node of nodes) node.onEvent(({ text }) => messages.push(text));
+    const client = await connect(clientAddresses, { timeoutMs: 20_000 });
+    onTestFinished(() => client.close());
+    for (const [i, server] of clientAddresses.entries()) {
+      expect(await sendLine(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({
+        status: 'ok',
+      });
+    }
+    const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
+    const leader = Number(data.raft.leader);
+    await at(nodes, leader - 1).stop();
+    // The leader transferred leadership before it stopped, so no other node had to wait for an election timeout.
+    expect(messages).toContainEqual(
+      expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
+    );
+    await client.set('without', 'one');
+    await start(leader);
+    const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
+    expect(response).toEqual({ status: 'ok', data: 'one' });
+    expect(await client.scan('k')).toHaveLength(3);
+  });
 });

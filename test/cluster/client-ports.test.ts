@@ -1,11 +1,9 @@
 /** Tests the JSON-lines servers of real nodes, and standalone nodes that communicate over TCP. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
-import { at } from '../../src/lib/assert.ts';
-import { LONG } from '../support/long.ts';
+import { startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { listFollowers, sendLine, sharedCluster, startCluster, temporaryDirectory, until } from './support.ts';
+import { listFollowers, sendLine, sharedCluster, temporaryDirectory } from './support.ts';
 
 describe('Cluster servers', () => {
   const getCluster = sharedCluster({ clientPorts: true });
@@ -27,44 +25,6 @@ describe('Cluster servers', () => {
     expect(await cluster.client().getText('a')).toBe('by 3');
   });
 
-  test('without forwarding, a follower responds that it is not the leader, and names the leader', LONG, async () => {
-    const cluster = await startCluster({
-      nodes: 2,
-      clientPorts: { basePort: await findFreePorts(2), forward: false },
-    });
-    const leader = await cluster.leader();
-    const [follower] = listFollowers(cluster);
-    const address = follower?.client ?? '';
-    await until('the follower knows where the leader listens', async () => {
-      const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
-      return JSON.stringify(response).includes(leader.client);
-    });
-    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
-      error: 'Not a leader. Please connect to the leader node.',
-      code: 'not_leader',
-      leader: { id: leader.id, client: leader.client },
-    });
-    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
-      status: 'ok',
-    });
-    // A client that knows only a follower finds the leader from that response.
-    const client = await connect([address]);
-    onTestFinished(() => client.close());
-    expect(await client.getText('a')).toBe('1');
-  });
-
-  test('serve health probes at a separate address, with one port per node', async () => {
-    const port = await findFreePorts(2);
-    const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
-    const fetchReadyz = async (i: number): Promise<string> =>
-      fetch(`http://127.0.0.1:${port + i}/readyz`).then((response) => response.text());
-    await until('both are ready', async () => (await fetchReadyz(0)) === 'ok\n' && (await fetchReadyz(1)) === 'ok\n');
-    await cluster.node(1).crash();
-    await expect(fetchReadyz(0)).rejects.toThrow('fetch failed');
-    await cluster.node(1).restart();
-    expect(await fetchReadyz(0)).toMatch(/^(?:ok|It .*)\n$/);
-  });
-
   test('close when their node crashes, and reopen at the same address when it restarts', async () => {
     const cluster = await getCluster();
     const [follower] = listFollowers(cluster);
@@ -79,51 +39,6 @@ describe('Cluster servers', () => {
 });
 
 describe('startStandaloneNode()', () => {
-  test(
-    'forms a cluster over TCP that keeps working while one node is stopped, and lets that node rejoin',
-    LONG,
-    async () => {
-      const directory = temporaryDirectory();
-      const basePort = await findFreePorts(6);
-      const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
-      const clientAddresses = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
-      const start = async (id: number): Promise<StandaloneNode> => {
-        const node = await startStandaloneNode({
-          id,
-          addr: at(addresses, id - 1),
-          clientAddr: at(clientAddresses, id - 1),
-          peers: addresses.map((addr, i) => ({ id: i + 1, addr })).filter((peer) => peer.id !== id),
-          dataDir: `${directory}/${id}`,
-          forward: true,
-        });
-        onTestFinished(() => node.stop());
-        return node;
-      };
-      const nodes = await Promise.all([1, 2, 3].map(start));
-      const messages: string[] = [];
-      for (const node of nodes) node.onEvent(({ text }) => messages.push(text));
-      const client = await connect(clientAddresses, { timeoutMs: 20_000 });
-      onTestFinished(() => client.close());
-      for (const [i, server] of clientAddresses.entries()) {
-        expect(await sendLine(server, { Set: { key: `k${i}`, value: String(i) } })).toMatchObject({
-          status: 'ok',
-        });
-      }
-      const { data } = Object(await sendLine(at(clientAddresses, 0), 'Status'));
-      const leader = Number(data.raft.leader);
-      await at(nodes, leader - 1).stop();
-      // The leader transferred leadership before it stopped, so no other node had to wait for an election timeout.
-      expect(messages).toContainEqual(
-        expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
-      );
-      await client.set('without', 'one');
-      await start(leader);
-      const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
-      expect(response).toEqual({ status: 'ok', data: 'one' });
-      expect(await client.scan('k')).toHaveLength(3);
-    },
-  );
-
   test('rejects a malformed address and a port that is in use', async () => {
     const dataDir = temporaryDirectory();
     const port = await findFreePorts(2);

@@ -10,9 +10,9 @@ import type { Command } from '../../src/kv/command.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { tryParseAddress } from '../../src/net/address.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
-import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
+import { testResetOfWipedNode } from './reset-suite.ts';
+import { catchErrorCode, sharedCluster, startCluster } from './support.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });
 let currentCluster: Cluster;
@@ -43,19 +43,6 @@ describe('a watch with injected faults', () => {
 });
 
 describe('Cluster.reset()', () => {
-  test('deletes all keys and leases, using only a few log entries for 1,000 keys', LONG, async () => {
-    const cluster = await getCluster();
-    const client = createStoreClient(cluster);
-    const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
-    await Promise.all(keys.map((key) => client.set(key, 'v')));
-    await client.executeOperation({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
-    const firstWrite = await client.write('index', '1');
-    await cluster.reset();
-    expect(await client.scan('')).toEqual([]);
-    expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
-    expect((await client.write('index', '2')).index).toBeLessThan(firstWrite.index + 10);
-  });
-
   test('repairs the faults that a failed test has left behind', async () => {
     const cluster = await getCluster();
     cluster.isolate(1);
@@ -67,24 +54,7 @@ describe('Cluster.reset()', () => {
     expect(await cluster.client().getText('a')).toBeUndefined();
   });
 
-  test.each([
-    ['on threads', () => startCluster()],
-    ['in virtual time', () => SimulatedCluster.start()],
-  ])(
-    'replaces a wiped node, so that the cluster tolerates a failure again: %s',
-    markMatchingTestsAsLong(/threads/),
-    async (_where, start) => {
-      const cluster = await start();
-      const client = cluster.client();
-      await client.set('a', '1');
-      await cluster.node(1).wipe();
-      await cluster.reset();
-      expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
-      await (await cluster.leader()).crash();
-      await client.set('a', '2');
-      await cluster.stop();
-    },
-  );
+  testResetOfWipedNode([['in virtual time', () => SimulatedCluster.start()]]);
 });
 
 /** Opens a client with `open`, and deletes all keys. */
@@ -229,15 +199,6 @@ describe('Cluster.client()', () => {
       const values = await Promise.all(clients.map((client) => client.getText('shared')));
       expect(values).toEqual(clients.map(() => value));
     }
-  });
-
-  test('matches each of many concurrent requests with its own response', LONG, async () => {
-    const cluster = await getCluster();
-    const client = cluster.client();
-    const keys = Array.from({ length: 3000 }, (_, i) => `k${i}`);
-    await Promise.all(keys.map((key) => client.set(key, `v-${key}`)));
-    const values = await Promise.all(keys.map((key) => client.getText(key)));
-    expect(values).toEqual(keys.map((key) => `v-${key}`));
   });
 
   test('rejects requests that exceed a limit, are malformed, or come after close()', async () => {

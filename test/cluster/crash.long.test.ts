@@ -1,6 +1,17 @@
-/** Tests crashes with a long downtime. Repeated crashes are tested in live-runs.long.test.ts. */
+/** Tests crashes of all nodes, with a long downtime, and with retried writes. Repeated crashes are tested in live-runs.long.test.ts. */
 import { describe, expect, test } from 'vitest';
-import { getStatus, awaitConvergence, collectEvents, listFollowers, startCluster, until } from './support.ts';
+import { Ledger } from '../live/ledger.ts';
+import { Writers, checkLedger } from '../live/writers.ts';
+import {
+  getStatus,
+  awaitConvergence,
+  collectEvents,
+  listFollowers,
+  startCluster,
+  until,
+  sharedCluster,
+  sleep,
+} from './support.ts';
 
 describe('ClusterNode.crash()', () => {
   test('a follower that was down for a long time catches up from a snapshot, and sessions survive', async () => {
@@ -35,5 +46,52 @@ describe('ClusterNode.crash()', () => {
     const reader = cluster.client({ node: follower.id });
     expect(await reader.getText('key/0')).toBe('new');
     expect(await reader.getText('key/99')).toBe('999');
+  });
+});
+
+const getCluster = sharedCluster();
+
+describe('ClusterNode.crash()', () => {
+  test('loses no acknowledged write when all nodes crash', async () => {
+    const cluster = await getCluster();
+    const client = cluster.client();
+    const ledger = new Ledger();
+    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', concurrency: 4 });
+    for (let round = 0; round < 2; round++) {
+      await writers.waitForAcknowledgement();
+      await sleep(50);
+      await Promise.all(cluster.nodes.map((node) => node.crash()));
+      await Promise.all(cluster.nodes.map((node) => node.restart()));
+      expect(await checkLedger(client, ledger)).toEqual([]);
+    }
+    await writers.stop();
+    expect(writers.violations).toEqual([]);
+    expect(await checkLedger(client, ledger)).toEqual([]);
+    expect(ledger.totals.acknowledged).toBeGreaterThan(10);
+  });
+
+  test('never causes a retried write to be applied twice', async () => {
+    const cluster = await getCluster();
+    const client = cluster.client({ timeoutMs: 30_000 });
+    await client.set('counter', '0');
+    let count = 0;
+    const stopController = new AbortController();
+    const incrementLoop = (async () => {
+      while (!stopController.signal.aborted) {
+        // Nobody else writes, so a compare-and-set can fail only if a retry sees the effect of its own first attempt.
+        expect(await client.cas('counter', String(count), String(count + 1))).toBe(true);
+        count += 1;
+      }
+    })();
+    for (let round = 0; round < 3; round++) {
+      const before = count;
+      await until('the counter has advanced', () => count >= before + 20);
+      const leader = await cluster.leader();
+      await leader.crash();
+      await leader.restart();
+    }
+    stopController.abort();
+    await incrementLoop;
+    expect(await client.getText('counter')).toBe(String(count));
   });
 });

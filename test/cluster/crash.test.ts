@@ -1,18 +1,11 @@
-/**
- * Crashes nodes on real threads, and checks that no acknowledged write is lost, no write is applied twice, and the cluster stays
- * available.
- */
+/** Crashes nodes on real threads, and checks that no acknowledged write is lost and that the cluster stays available. */
 import { describe, expect, test } from 'vitest';
-import { Ledger } from '../live/ledger.ts';
-import { Writers, checkLedger } from '../live/writers.ts';
-import { LONG } from '../support/long.ts';
 import {
   getStatus,
   awaitConvergence,
   collectEvents,
   listFollowers,
   sharedCluster,
-  sleep,
   startCluster,
   until,
 } from './support.ts';
@@ -36,49 +29,6 @@ describe('ClusterNode.crash()', () => {
     const reader = cluster.client({ node: oldLeader.id });
     expect(await reader.getText('before')).toBe('1');
     expect(await reader.scan('after/')).toHaveLength(20);
-  });
-
-  test('loses no acknowledged write when all nodes crash', async () => {
-    const cluster = await getCluster();
-    const client = cluster.client();
-    const ledger = new Ledger();
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', concurrency: 4 });
-    for (let round = 0; round < 2; round++) {
-      await writers.waitForAcknowledgement();
-      await sleep(50);
-      await Promise.all(cluster.nodes.map((node) => node.crash()));
-      await Promise.all(cluster.nodes.map((node) => node.restart()));
-      expect(await checkLedger(client, ledger)).toEqual([]);
-    }
-    await writers.stop();
-    expect(writers.violations).toEqual([]);
-    expect(await checkLedger(client, ledger)).toEqual([]);
-    expect(ledger.totals.acknowledged).toBeGreaterThan(10);
-  });
-
-  test('never causes a retried write to be applied twice', LONG, async () => {
-    const cluster = await getCluster();
-    const client = cluster.client({ timeoutMs: 30_000 });
-    await client.set('counter', '0');
-    let count = 0;
-    const stopController = new AbortController();
-    const incrementLoop = (async () => {
-      while (!stopController.signal.aborted) {
-        // Nobody else writes, so a compare-and-set can fail only if a retry sees the effect of its own first attempt.
-        expect(await client.cas('counter', String(count), String(count + 1))).toBe(true);
-        count += 1;
-      }
-    })();
-    for (let round = 0; round < 3; round++) {
-      const before = count;
-      await until('the counter has advanced', () => count >= before + 20);
-      const leader = await cluster.leader();
-      await leader.crash();
-      await leader.restart();
-    }
-    stopController.abort();
-    await incrementLoop;
-    expect(await client.getText('counter')).toBe(String(count));
   });
 
   test('is followed by an automatic restart if autoRestart is set', async () => {

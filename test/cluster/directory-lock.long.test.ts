@@ -1,12 +1,14 @@
 /** Tests the locks of data directories with many concurrent processes, and in a whole cluster. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, onTestFinished } from 'vitest';
 import { findLockHolder, DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
+import { requireKernel } from '../support/requirements.ts';
+import { CliProcess } from '../cli/processes.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, collectEvents, startCluster, until } from './support.ts';
-import { requireKernel } from '../support/requirements.ts';
 
 /** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
 const [UNSHARE, ...UNSHARE_ARGS] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;
@@ -130,4 +132,15 @@ describe('a cluster in one process', () => {
     await expect(node.restart()).rejects.toThrow('its lock was removed while it was in use');
     otherLock.release();
   });
+});
+
+test('a killed `serve` can be restarted at once', async () => {
+  const port = String(await findFreePorts(1));
+  const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
+  for (let boot = 0; boot < 2; boot++) {
+    const child = new CliProcess(args);
+    onTestFinished(async () => void (await child.stop('SIGKILL')));
+    await child.waitForOutput(/"ready"/);
+    await child.stop('SIGKILL');
+  }
 });

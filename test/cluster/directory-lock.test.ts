@@ -5,11 +5,8 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
-import { CliProcess } from '../cli/processes.ts';
-import { findFreePorts } from '../support/ports.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
-import { LONG } from '../support/long.ts';
 
 describe('DirectoryLock.take()', () => {
   test('takes over from a killed process at once, even if it is a zombie', async () => {
@@ -81,15 +78,4 @@ describe('DirectoryLock.take()', () => {
     execFileSync('find', [directory, '-name', 'LOCK.*', '-delete']);
     expect(await tryLock(directory)).toBe('taken');
   });
-});
-
-test('a killed `serve` can be restarted at once', LONG, async () => {
-  const port = String(await findFreePorts(1));
-  const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
-  for (let boot = 0; boot < 2; boot++) {
-    const child = new CliProcess(args);
-    onTestFinished(async () => void (await child.stop('SIGKILL')));
-    await child.waitForOutput(/"ready"/);
-    await child.stop('SIGKILL');
-  }
 });

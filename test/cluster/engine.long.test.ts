@@ -1,9 +1,15 @@
-/** Tests that a data directory records its storage engine. The basic case is in engine.test.ts. */
-import { expect, test } from 'vitest';
+/** Tests that a data directory records its storage engine, and how the LSM engine handles damaged tables and ended threads. */
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Worker } from 'node:worker_threads';
+import { expect, test, describe } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { startStandaloneNode } from '../../src/cluster/standalone-node.ts';
+import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { startCluster, temporaryDirectory } from './support.ts';
+import { startCluster, temporaryDirectory, awaitConvergence, collectEvents, until } from './support.ts';
+import { TINY_OPTIONS, CompactionFixture } from './compaction-fixture.ts';
 
 test('a standalone node records its storage engine, and refuses to start with another one', async () => {
   const dataDir = temporaryDirectory();
@@ -32,4 +38,82 @@ test('a data directory of the memory engine cannot be opened with the LSM engine
   );
   const reopened = await startCluster({ dataDir, engine: 'memory' });
   expect(reopened.nodes).toHaveLength(1);
+});
+
+/** Flips a bit in every table of a node, on the real disk. */
+function damageTables(directory: string): void {
+  const tables = readdirSync(directory).filter((name) => name.endsWith('.sst'));
+  expect(tables.length).toBeGreaterThan(0);
+  for (const name of tables) {
+    const bytes = readFileSync(join(directory, name));
+    bytes[30] = (bytes[30] ?? 0) ^ 16;
+    writeFileSync(join(directory, name), bytes);
+  }
+}
+
+test('a node with damaged tables restarts by itself, and gets its data from its peers', async () => {
+  const dataDir = temporaryDirectory();
+  const cluster = await startCluster({ dataDir, engine: 'lsm' });
+  const events = collectEvents(cluster);
+  const client = cluster.client();
+  for (let i = 0; i < 50; i++) await client.set(`key ${i}`, `value ${i}`);
+  await awaitConvergence(cluster);
+  await Promise.all(cluster.nodes.map((node) => node.compact()));
+  const { leader } = cluster.view();
+  damageTables(`${dataDir}/node-${leader}/lsm`);
+  // The node may have cached the undamaged data. A restart makes it read the tables again.
+  await cluster.nodes[leader - 1]?.restart();
+  expect(await client.getText('key 7')).toBe('value 7');
+  const hasEvent = (text: string): boolean =>
+    events.some((event) => event.node === leader && event.text.includes(text));
+  // Damage is found when it is read. The call rejects if the node's thread ends before it responds.
+  await until('the node has found the damage', async () => {
+    await cluster.readKeyspace(leader, { keys: ['key 0'] }).catch(() => undefined);
+    return hasEvent('Cannot read table');
+  });
+  await until('the node votes again', () => hasEvent('may vote again: the lost entries are restored'));
+  expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
+  expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
+  await client.set('after', 'all');
+  await awaitConvergence(cluster);
+  await until('every node has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
+  expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
+  // The node is a full member again.
+  await cluster.transferLeader(leader);
+  expect(await client.getText('key 7')).toBe('value 7');
+});
+
+describe('ThreadCompactor', () => {
+  test('stops writing to a node’s directory once the node’s thread has ended', async () => {
+    const fixture = new CompactionFixture({ shouldOnlyRecord: true });
+    fixture.fill(100_000);
+    fixture.fill(100_000);
+    while (fixture.store.engine.doBackgroundWork());
+    fixture.store.close();
+    const [job] = fixture.jobs;
+    expect(fixture.jobs).toHaveLength(1);
+    const program = `
+      const { workerData } = require('node:worker_threads');
+      import(workerData.module).then(({ ThreadCompactor }) =>
+        new ThreadCompactor(() => undefined).run(workerData.job, () => undefined));
+      setInterval(() => undefined, 1000);`;
+    const module = new URL('../../dist/src/cluster/thread-compactor.js', import.meta.url).href;
+    const nodeThread = new Worker(program, { eval: true, workerData: { module, job } });
+    const listTables = (): readonly string[] => readdirSync(fixture.directory).toSorted();
+    const tablesBefore = listTables();
+    await until('the compaction has begun', () => listTables().length > tablesBefore.length + 2);
+    await nodeThread.terminate();
+    const tablesAfter = listTables();
+    expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    expect(listTables()).toEqual(tablesAfter);
+    const reopened = new LsmStore({
+      fs: new NodeFileSystem(),
+      directory: fixture.directory,
+      options: TINY_OPTIONS,
+    });
+    reopened.removeOrphans();
+    expect([...reopened.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(100);
+    reopened.close();
+  });
 });

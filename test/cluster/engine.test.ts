@@ -2,34 +2,12 @@
  * Tests that a cluster records its storage engine, refuses to start with another one, and runs LSM compactions on separate
  * threads.
  */
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { Worker } from 'node:worker_threads';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { readdirSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { SharedHardwareFaults } from '../../src/cluster/hardware.ts';
-import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
 import { at } from '../../src/lib/assert.ts';
-import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
-import {
-  type CompactionJob,
-  type CompactionResult,
-  DEFAULT_LSM_OPTIONS,
-  type LsmOptions,
-} from '../../src/storage/lsm/table-format.ts';
-import { LONG } from '../support/long.ts';
-import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
-
-const TINY_OPTIONS: LsmOptions = {
-  ...DEFAULT_LSM_OPTIONS,
-  memtableBytesMax: 8 * 1024,
-  tableBytesMax: 4 * 1024,
-  blockBytes: 512,
-  level0CompactionTrigger: 2,
-  level0TablesMax: 50,
-  level1Bytes: 16 * 1024,
-};
+import { CompactionFixture } from './compaction-fixture.ts';
+import { startCluster, temporaryDirectory, until } from './support.ts';
 
 describe('Cluster.start({ engine })', () => {
   test('stores data in an LSM tree, reopens it with the same engine, and rejects another engine', async () => {
@@ -57,95 +35,6 @@ describe('Cluster.start({ engine })', () => {
     expect(readdirSync(`${dataDir}/node-${node.id}/lsm`)).toContain('CURRENT');
   });
 });
-
-/** Flips a bit in every table of a node, on the real disk. */
-function damageTables(directory: string): void {
-  const tables = readdirSync(directory).filter((name) => name.endsWith('.sst'));
-  expect(tables.length).toBeGreaterThan(0);
-  for (const name of tables) {
-    const bytes = readFileSync(join(directory, name));
-    bytes[30] = (bytes[30] ?? 0) ^ 16;
-    writeFileSync(join(directory, name), bytes);
-  }
-}
-
-test('a node with damaged tables restarts by itself, and gets its data from its peers', LONG, async () => {
-  const dataDir = temporaryDirectory();
-  const cluster = await startCluster({ dataDir, engine: 'lsm' });
-  const events = collectEvents(cluster);
-  const client = cluster.client();
-  for (let i = 0; i < 50; i++) await client.set(`key ${i}`, `value ${i}`);
-  await awaitConvergence(cluster);
-  await Promise.all(cluster.nodes.map((node) => node.compact()));
-  const { leader } = cluster.view();
-  damageTables(`${dataDir}/node-${leader}/lsm`);
-  // The node may have cached the undamaged data. A restart makes it read the tables again.
-  await cluster.nodes[leader - 1]?.restart();
-  expect(await client.getText('key 7')).toBe('value 7');
-  const hasEvent = (text: string): boolean =>
-    events.some((event) => event.node === leader && event.text.includes(text));
-  // Damage is found when it is read. The call rejects if the node's thread ends before it responds.
-  await until('the node has found the damage', async () => {
-    await cluster.readKeyspace(leader, { keys: ['key 0'] }).catch(() => undefined);
-    return hasEvent('Cannot read table');
-  });
-  await until('the node votes again', () => hasEvent('may vote again: the lost entries are restored'));
-  expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
-  expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
-  await client.set('after', 'all');
-  await awaitConvergence(cluster);
-  await until('every node has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
-  expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
-  // The node is a full member again.
-  await cluster.transferLeader(leader);
-  expect(await client.getText('key 7')).toBe('value 7');
-});
-
-/** An LSM tree on the real disk that compacts on a separate thread. */
-class CompactionFixture {
-  readonly directory = `${temporaryDirectory()}/lsm`;
-  readonly jobs: CompactionJob[] = [];
-  resultCount = 0;
-  readonly hardware = new SharedHardwareFaults();
-  readonly compactor = new ThreadCompactor(() => {
-    this.resultCount += 1;
-  }, this.hardware.buffer);
-  readonly store: LsmStore;
-  #revision = 0;
-
-  /** @param shouldOnlyRecord whether compaction jobs are only added to `jobs`, without being run */
-  constructor({ shouldOnlyRecord = false } = {}) {
-    onTestFinished(() => this.compactor.close());
-    this.store = new LsmStore({
-      fs: new NodeFileSystem(),
-      directory: this.directory,
-      options: TINY_OPTIONS,
-      compactor: {
-        run: (job: CompactionJob, done: (result: CompactionResult) => void) => {
-          this.jobs.push(job);
-          if (!shouldOnlyRecord) this.compactor.run(job, done);
-        },
-      },
-    });
-  }
-
-  /** Writes `count` versions of 100 keys, and flushes them as a checkpoint. */
-  fill(count: number): void {
-    for (let i = 0; i < count; i++) {
-      const revision = (this.#revision += 1);
-      const key = `key ${String(revision % 100).padStart(3, '0')}`;
-      const value = `value ${revision}`.padEnd(50, '.');
-      this.store.engine.put({ key, revision, subRevision: 0, createRevision: revision, version: 1, lease: 0n, value });
-    }
-    const writer = this.store.beginCheckpoint({ index: this.#revision, term: 1 }, []);
-    while (!writer.advance());
-  }
-
-  get compactionsDone(): number {
-    const { stats } = this.store.engine;
-    return stats.kind === 'lsm' ? stats.compactionsDone : 0;
-  }
-}
 
 describe('ThreadCompactor', () => {
   test('compacts tables on another thread, and notifies the node', async () => {
@@ -184,39 +73,6 @@ describe('ThreadCompactor', () => {
       exhaustedResource,
       message: expect.stringMatching(message),
     });
-  });
-
-  test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
-    const fixture = new CompactionFixture({ shouldOnlyRecord: true });
-    fixture.fill(100_000);
-    fixture.fill(100_000);
-    while (fixture.store.engine.doBackgroundWork());
-    fixture.store.close();
-    const [job] = fixture.jobs;
-    expect(fixture.jobs).toHaveLength(1);
-    const program = `
-      const { workerData } = require('node:worker_threads');
-      import(workerData.module).then(({ ThreadCompactor }) =>
-        new ThreadCompactor(() => undefined).run(workerData.job, () => undefined));
-      setInterval(() => undefined, 1000);`;
-    const module = new URL('../../dist/src/cluster/thread-compactor.js', import.meta.url).href;
-    const nodeThread = new Worker(program, { eval: true, workerData: { module, job } });
-    const listTables = (): readonly string[] => readdirSync(fixture.directory).toSorted();
-    const tablesBefore = listTables();
-    await until('the compaction has begun', () => listTables().length > tablesBefore.length + 2);
-    await nodeThread.terminate();
-    const tablesAfter = listTables();
-    expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
-    await new Promise((resolve) => setTimeout(resolve, 200));
-    expect(listTables()).toEqual(tablesAfter);
-    const reopened = new LsmStore({
-      fs: new NodeFileSystem(),
-      directory: fixture.directory,
-      options: TINY_OPTIONS,
-    });
-    reopened.removeOrphans();
-    expect([...reopened.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(100);
-    reopened.close();
   });
 
   test('reports a failure for a compaction that was aborted by close()', async () => {

@@ -1,11 +1,24 @@
 /** Tests edge cases of starting and stopping a cluster. */
-import { cpSync, readdirSync, writeFileSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
+import { cpSync, readdirSync, writeFileSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test, onTestFinished } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { readBootIds } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
-import { awaitConvergence, runProgram, sharedCluster, startCluster, temporaryDirectory, until } from './support.ts';
+import { at } from '../../src/lib/assert.ts';
+import { CliProcess } from '../cli/processes.ts';
+import { findFreePorts } from '../support/ports.ts';
+import {
+  awaitConvergence,
+  runProgram,
+  sharedCluster,
+  startCluster,
+  temporaryDirectory,
+  until,
+  catchErrorCode,
+  collectEvents,
+} from './support.ts';
 
 const getCluster = sharedCluster();
 
@@ -171,5 +184,125 @@ describe('Cluster.start() repeated with the same seed', () => {
       await remote.close();
       await cluster.stop();
     }
+  });
+});
+
+function flipBit(path: string, offset: number): void {
+  const bytes = readFileSync(path);
+  bytes[offset] = at(bytes, offset) ^ 1;
+  writeFileSync(path, bytes);
+}
+
+describe('Cluster.start() and stop()', () => {
+  test('release all threads and locks after a failed start', async () => {
+    const directory = temporaryDirectory();
+    const { code, out } = await runProgram(`
+      await (await Cluster.start({ nodes: 1, dataDir: ${JSON.stringify(directory)} })).stop();
+      const message = await Cluster.start({ nodes: 3, dataDir: ${JSON.stringify(directory)} }).catch((error) => error.message);
+      console.log(message);
+    `);
+    expect(code, out).toBe(0);
+    expect(out.trim()).toBe(
+      `Cannot open "${directory}": it holds a cluster of 1 node, not 3; omit the number of nodes, or choose another directory`,
+    );
+    await expect(Cluster.start({ dataDir: join(directory, 'node-1') })).rejects.toThrow(
+      /it is the directory of a single node, not of a cluster/,
+    );
+    expect(readdirSync(`${directory}/node-1`).filter((name) => name.startsWith('LOCK'))).toEqual([]);
+  });
+});
+
+describe('Cluster.start() rejects', () => {
+  test('a directory that another process uses', async () => {
+    const directory = temporaryDirectory();
+    const port = String(await findFreePorts(1));
+    const otherProcess = new CliProcess([
+      'serve',
+      '--json',
+      '--nodes',
+      '1',
+      '--data',
+      directory,
+      '--client-port',
+      port,
+    ]);
+    onTestFinished(async () => void (await otherProcess.stop('SIGKILL')));
+    await otherProcess.waitForOutput(/"ready"/);
+    await expect(Cluster.start({ nodes: 1, dataDir: directory })).rejects.toMatchObject({
+      name: 'StartError',
+      message: expect.stringMatching(/^Cannot open data directory ".*": it is in use by process \d+/),
+    });
+  });
+
+  test('a log that is damaged in the middle, and names the file and the offset', async () => {
+    const dataDir = temporaryDirectory();
+    const cluster = await startCluster({ nodes: 1, dataDir });
+    const client = cluster.client();
+    for (let i = 0; i < 18; i++) await client.set(`k${i}`, 'x'.repeat(1000));
+    await cluster.stop();
+    const segment = `${dataDir}/node-1/wal/000001.wal`;
+    flipBit(segment, Math.floor(statSync(segment).size / 2));
+    const error: unknown = await Cluster.start({ nodes: 1, dataDir }).catch((reason: unknown) => reason);
+    expect(error).toMatchObject({ name: 'StartError', code: 'CorruptionError' });
+    expect(String(error)).toMatch(/Cannot open segment ".*\/000001\.wal": damaged at offset \d+: checksum is/);
+    flipBit(segment, Math.floor(statSync(segment).size / 2));
+    const reopened = await startCluster({ nodes: 1, dataDir });
+    expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
+  });
+});
+
+describe('a torn tail of a log', () => {
+  test('is truncated and reported, and all acknowledged writes remain', async () => {
+    const dataDir = temporaryDirectory();
+    // A single node cannot recover anything from peers.
+    const cluster = await startCluster({ nodes: 1, dataDir });
+    for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
+    await cluster.stop();
+    const segment = `${dataDir}/node-1/wal/000001.wal`;
+    // A crash in the middle of a write leaves the beginning of a record.
+    writeFileSync(segment, Buffer.concat([readFileSync(segment), Buffer.from('40000000deadbeef01', 'hex')]));
+    const reopened = await startCluster({ dataDir });
+    const events = collectEvents(reopened);
+    await until('the truncation is reported', () =>
+      events.some(({ node, kind, text }) => {
+        return node === 1 && kind === 'recover' && text.endsWith('an unfinished write of 9 bytes was cut');
+      }),
+    );
+    expect(await reopened.client().scan('k')).toHaveLength(20);
+  });
+});
+
+test('damaged data that no peer can restore is reported with advice on how to recover', async () => {
+  const dataDir = temporaryDirectory();
+  const cluster = await startCluster({ nodes: 1, dataDir });
+  for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
+  await cluster.stop();
+  const segment = `${dataDir}/node-1/wal/000001.wal`;
+  const bytes = readFileSync(segment);
+  bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1;
+  writeFileSync(segment, bytes);
+  await expect(Cluster.start({ dataDir })).rejects.toThrow(
+    /damaged at offset \d+: .*; if other nodes have the data, remove this one .*; otherwise, restore a backup$/,
+  );
+});
+
+describe('no call stays pending forever', () => {
+  test('client requests are rejected when they time out', async () => {
+    const cluster = await getCluster();
+    const client = cluster.client({ timeoutMs: 1_500 });
+    await client.set('a', '1');
+    for (const node of cluster.nodes) node.freeze();
+    const startedMs = performance.now();
+    const codes = await Promise.all([client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request)));
+    expect(codes).toEqual(['unknown', 'unavailable']);
+    expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
+    for (const node of cluster.nodes) node.thaw();
+    await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
+  });
+
+  test('leader() times out when there is no leader', async () => {
+    const cluster = await getCluster();
+    await Promise.all(cluster.nodes.map((node) => node.crash()));
+    await expect(cluster.leader({ timeoutMs: 100 })).rejects.toMatchObject({ code: 'unavailable' });
   });
 });

@@ -2,12 +2,10 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
-import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
-import { at } from '../../src/lib/assert.ts';
-import { captureWarnings } from '../sim/harness/failure.ts';
+import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
 import { listTransports } from '../support/transports.ts';
+import { describeLateWork } from './lock-suite.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };
@@ -172,119 +170,4 @@ test('a compare-and-set inside a lock keeps the key’s time to live, as it does
   expect(values).toEqual(['2', undefined]);
 });
 
-test(
-  'applications that elect their leader with a lock elect a new one after a long outage of the cluster',
-  LONG,
-  async () => {
-    const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
-    onTestFinished(() => virtualCluster.stop());
-    const { time } = virtualCluster;
-    const electedNames: string[] = [];
-    const failures: unknown[] = [];
-    let leaderCount = 0;
-    const serve = async (name: string): Promise<never> => {
-      const client = virtualCluster.client({ timeoutMs: 1000 });
-      const runAsLeader = async (signal: AbortSignal, _token: number, fencedClient: FencedClient): Promise<void> => {
-        electedNames.push(name);
-        leaderCount += 1;
-        if (leaderCount > 1) failures.push(`${name} leads at the same time as another server`);
-        try {
-          while (!signal.aborted) {
-            await fencedClient.set('seen', name);
-            await sleepFor(time, 1000);
-          }
-        } catch (error) {
-          expect(error).toMatchObject({ name: 'OxideError' });
-        }
-        leaderCount -= 1;
-      };
-      for (;;) await client.lock('leader', runAsLeader);
-    };
-    for (const name of ['anna', 'ben']) void serve(name).catch((error: unknown) => failures.push(error));
-    expect(await time.runFor(60_000, () => electedNames.length === 1)).toBe(true);
-    await Promise.all(virtualCluster.nodes.map((node) => node.crash()));
-    await time.runFor(30_000, () => false);
-    expect({ electionCount: electedNames.length, leading: leaderCount }).toEqual({
-      electionCount: 1,
-      leading: 0,
-    });
-    for (const node of virtualCluster.nodes) void node.restart();
-    expect(await time.runFor(60_000, () => electedNames.length === 2)).toBe(true);
-    expect(failures).toEqual([]);
-  },
-);
-
-describe.each([
-  ['one cluster', 1],
-  ['shards', 2],
-])(
-  'async work that continues after its lock is released, on %s',
-  markMatchingTestsAsLong(/shards/),
-  (_, clusterCount) => {
-    const open = async (): Promise<ClusterClient> => {
-      const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
-      const clients = clusters.map((each) => each.client());
-      const client = clusterCount === 1 ? at(clients, 0) : sharded(clients);
-      onTestFinished(async () => {
-        await client.close();
-        await Promise.all(clusters.map((each) => each.stop()));
-      });
-      return client;
-    };
-
-    test('causes a warning, whichever method it calls', async () => {
-      const client = await open();
-      const calls: Readonly<Record<string, () => PromiseLike<unknown>>> = {
-        get: () => client.get('a'),
-        set: () => client.set('a', '1'),
-        cas: () => client.cas('a', '1', '2'),
-        increment: () => client.increment('a'),
-        transaction: () => client.transaction((tx) => tx.set('a', '1')),
-        scan: () => client.scan('a'),
-        delete: () => client.delete('a'),
-        clear: () => client.clear('a'),
-      };
-      for (const [name, call] of Object.entries(calls)) {
-        const warnings = await captureWarnings(() => runAfterRelease(client, name, call));
-        expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
-      }
-    });
-
-    test('gets an error that explains why its write is rejected', async () => {
-      const client = await open();
-      await expect(runAfterRelease(client, 'late', (fencedClient) => fencedClient.set('a', '1'))).rejects.toThrow(
-        'it was released when its callback ended',
-      );
-    });
-
-    test('causes no warning if it takes the lock again. Awaited work causes no warning either', async () => {
-      const client = await open();
-      const warnings = await captureWarnings(async () => {
-        await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
-        await client.lock('outer', async () => {
-          await client.lock('inner', () =>
-            client.transaction((tx) => ['a', 'b', 'c', 'd'].map((key) => tx.set(key, '1'))),
-          );
-          await client.get('a');
-        });
-        await client.get('a');
-      });
-      expect(warnings).toBe('');
-    });
-  },
-);
-
-/** Starts work in the callback of a lock, and lets the work continue only after the lock is released. */
-async function runAfterRelease(
-  client: ClusterClient,
-  name: string,
-  work: (fencedClient: FencedClient) => PromiseLike<unknown>,
-): Promise<unknown> {
-  let resume: (() => void) | undefined;
-  const released = new Promise<void>((resolve) => (resume = resolve));
-  const { lateResult } = await client.lock(name, (_signal, _token, fencedClient) => ({
-    lateResult: released.then(() => work(fencedClient)),
-  }));
-  resume?.();
-  return lateResult;
-}
+describeLateWork([['one cluster', 1]]);

@@ -1,31 +1,21 @@
 /** Tests that frozen threads and failing links cause no lost write, no stale read and no unnecessary election. */
 import { describe, expect, test } from 'vitest';
-import type { Cluster } from '../../src/cluster/cluster.ts';
 import { NetworkFaults } from '../../src/cluster/network-faults.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LinkFaultTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
-import { LONG } from '../support/long.ts';
 import {
+  getTwoFollowerIds,
   getStatus,
   catchErrorCode,
   awaitConvergence,
-  collectEvents,
-  listFollowers,
   sharedCluster,
   sleep,
-  startCluster,
   until,
 } from './support.ts';
 
 const getCluster = sharedCluster();
-
-function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
-  const [a, b] = listFollowers(cluster).map((node) => node.id);
-  if (a === undefined || b === undefined) throw new Error('Two followers were expected');
-  return [a, b];
-}
 
 describe('ClusterNode.freeze()', () => {
   test('freezing the leader causes an election, and the old leader steps down when it thaws', async () => {
@@ -51,23 +41,6 @@ describe('ClusterNode.freeze()', () => {
     expect(writers.violations).toEqual([]);
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
-
-  test('freezing a follower causes no election', LONG, async () => {
-    const cluster = await getCluster();
-    const client = cluster.client();
-    await client.set('a', '1');
-    const before = cluster.view();
-    const [id] = getTwoFollowerIds(cluster);
-    const follower = cluster.node(id);
-    follower.freeze();
-    await sleep(600);
-    await client.set('a', '2');
-    follower.thaw();
-    await awaitConvergence(cluster);
-    await sleep(400);
-    expect(cluster.view().term).toBe(before.term);
-    expect(cluster.view().leader).toBe(before.leader);
-  });
 });
 
 describe('Cluster.partition()', () => {
@@ -92,22 +65,6 @@ describe('Cluster.partition()', () => {
     expect(await Promise.all(readers.map((reader) => reader.getText('a')))).toEqual(['after', 'after', 'after']);
   });
 
-  test('blocks all requests if no group has a majority, and everything works after heal()', LONG, async () => {
-    const cluster = await getCluster();
-    const client = cluster.client({ timeoutMs: 1_500 });
-    await client.set('a', '1');
-    cluster.partition([[1], [2], [3]]);
-    await until('nobody leads', () => cluster.view().nodes.every((node) => node.status?.raft.role !== 'leader'));
-    const { term } = cluster.view();
-    expect(await catchErrorCode(client.get('a'))).toBe('unavailable');
-    expect(await catchErrorCode(client.set('a', '2'))).not.toBe('none');
-    // Pre-votes do not change the term, however long the partition lasts.
-    expect(cluster.view().term).toBe(term);
-    cluster.heal();
-    await cluster.client().set('a', '3');
-    expect(await cluster.client().getText('a')).toBe('3');
-  });
-
   test('rejects malformed groups', async () => {
     const cluster = await getCluster();
     expect(() => cluster.partition([[1, 2], [2]])).toThrow('Node 2 is in two groups');
@@ -130,58 +87,6 @@ describe('Cluster.link()', () => {
     await awaitConvergence(cluster);
     expect(cluster.view().term).toBe(before.term);
   });
-
-  test('a blocked link from a follower to the leader causes no election, and writes continue', LONG, async () => {
-    const cluster = await getCluster();
-    const client = cluster.client();
-    const before = cluster.view();
-    const [followerId] = getTwoFollowerIds(cluster);
-    cluster.link(followerId, before.leader, { blocked: true });
-    await sleep(900);
-    for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
-    expect(cluster.view().term).toBe(before.term);
-    cluster.heal();
-    await awaitConvergence(cluster);
-    expect(cluster.view().leader).toBe(before.leader);
-  });
-
-  test('with 30 % loss on all links, writes continue and there are few elections', async () => {
-    const cluster = await getCluster();
-    const { term } = cluster.view();
-    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
-    const ledger = new Ledger();
-    const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'loss', concurrency: 8 });
-    await sleep(1500);
-    await writers.stop();
-    const elections = cluster.view().term - term;
-    cluster.heal();
-    expect(writers.violations).toEqual([]);
-    expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
-    const { acknowledged } = ledger.totals;
-    process.stdout.write(`30 % loss: ${acknowledged} writes in 1.5 s, ${elections} elections\n`);
-    expect(acknowledged).toBeGreaterThan(10);
-    expect(elections).toBeLessThanOrEqual(4);
-  });
-
-  test(
-    'with 20 % loss between a follower and the leader, forwarded requests still complete in time',
-    LONG,
-    async () => {
-      const cluster = await getCluster();
-      const { leader } = cluster.view();
-      const [id] = getTwoFollowerIds(cluster);
-      const client = cluster.client({ node: id, timeoutMs: 9000 });
-      await client.set('a', '0');
-      cluster.link(id, leader, { loss: 0.2 });
-      cluster.link(leader, id, { loss: 0.2 });
-      const requests = Array.from({ length: 20 }, async (_, i) => {
-        await sleep(i * 25); // Each request travels in its own frame.
-        return i % 2 === 0 ? client.get('a') : client.set(`k${i}`, 'v');
-      });
-      const codes = await Promise.all(requests.map((request) => catchErrorCode(request)));
-      expect(codes).toEqual(requests.map(() => 'none'));
-    },
-  );
 
   // test/node/node.test.ts shows in virtual time that such a delay causes no election. This test cannot assert that, because a
   // loaded machine may stall a thread for longer than an election timeout.
@@ -221,31 +126,6 @@ describe('Cluster.link()', () => {
 });
 
 describe('Cluster.isolate()', () => {
-  test('isolating a follower and letting it rejoin does not disrupt the leader', LONG, async () => {
-    const cluster = await startCluster();
-    const client = cluster.client();
-    const before = cluster.view();
-    const events = collectEvents(cluster);
-    const [id] = getTwoFollowerIds(cluster);
-    cluster.isolate(id);
-    expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(true);
-    await until('the follower asks for pre-votes', () =>
-      events.some(({ node, kind, text }) => node === id && kind === 'role' && text.includes('⇒ pre-vote')),
-    );
-    // The repeated attempts are reported as one event with a count.
-    const text = `n${id} cannot elect a leader: 1 vote, 2 needed`;
-    await until('the follower has asked for pre-votes three times', () =>
-      events.some((event) => event.text === text && event.times === 3),
-    );
-    await client.set('a', '1');
-    cluster.rejoin(id);
-    await awaitConvergence(cluster);
-    await sleep(600);
-    expect(cluster.view().term).toBe(before.term);
-    expect(cluster.view().leader).toBe(before.leader);
-    expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(false);
-  });
-
   test('an isolated leader steps down, and follows the new leader after rejoin()', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
@@ -259,23 +139,6 @@ describe('Cluster.isolate()', () => {
     await awaitConvergence(cluster);
     expect(cluster.view().leader).not.toBe(oldLeaderId);
     expect(await cluster.client({ node: oldLeaderId }).getText('a')).toBe('2');
-  });
-});
-
-describe('Cluster.onEvent()', () => {
-  test('reports node recoveries and an election in chronological order', LONG, async () => {
-    const cluster = await startCluster();
-    const events = collectEvents(cluster);
-    await cluster.client().set('a', '1');
-    const { leader } = cluster.view();
-    await cluster.node(leader).crash();
-    await until('another node leads', () => ![0, leader].includes(cluster.view().leader));
-    // A busy machine may need several elections.
-    const electionText = `⇒ leader in term ${cluster.view().term}`;
-    await cluster.node(leader).restart();
-    await until('the election is reported', () => events.some(({ text }) => text.includes(electionText)));
-    expect(events.map(({ atMs }) => atMs)).toEqual(events.map(({ atMs }) => atMs).toSorted((a, b) => a - b));
-    expect(events.filter(({ kind }) => kind === 'recover').length).toBeGreaterThanOrEqual(3);
   });
 });
 

@@ -1,32 +1,10 @@
 /** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, onTestFinished, test } from 'vitest';
-import type { ClusterClient } from '../../src/client/api.ts';
+import { describe, expect, test } from 'vitest';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
-import { OxideError } from '../../src/lib/errors.ts';
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
-import { sharedCluster, createStoreClient } from './support.ts';
+import { shareShards, KEYS } from './shards-fixture.ts';
 
-const CLUSTER_GETTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
-
-/** Empties two clusters, and returns one sharded client for both clusters and a direct client for each. */
-async function openShards(): Promise<{
-  readonly store: ClusterClient;
-  readonly clients: readonly StoreClient[];
-}> {
-  const clusters = await Promise.all(CLUSTER_GETTERS.map((getCluster) => getCluster()));
-  const clients = clusters.map(createStoreClient);
-  const store = sharded(clusters.map((cluster) => cluster.client()));
-  onTestFinished(async () => {
-    await store.close();
-    await Promise.all(clients.map((client) => client.close()));
-  });
-  return { store, clients };
-}
-
-/** These keys are spread over both shards. */
-const KEYS = Array.from({ length: 12 }, (_, i) => `key/${i}`);
+const openShards = shareShards();
 
 async function listKeys(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
   return Promise.all(clients.map(async (client) => (await client.scan('')).map(({ key }) => key.toString('latin1'))));
@@ -144,44 +122,6 @@ describe('sharded()', () => {
     await expect(next).rejects.toThrow('shutting down');
   });
 
-  test.each([
-    { action: 'sets', watchStart: 'before' },
-    { action: 'deletes', watchStart: 'before' },
-    { action: 'sets', watchStart: 'after' },
-  ])(
-    'a watch sees all changes of a transaction that $action keys, although the writer dies (the watch starts $watchStart the commit)',
-    markMatchingTestsAsLong(/deletes|after/),
-    async ({ action, watchStart }) => {
-      const { store, clients } = await openShards();
-      for (const key of KEYS) await store.set(key, 'old');
-      // The writer dies right after it has recorded the commit decision, before it applies the writes.
-      let isDead = false;
-      for (const client of clients) {
-        const originalExecute = client.executeOperation.bind(client);
-        client.executeOperation = async (operation) => {
-          if (isDead) throw new OxideError('closed', 'The client has died');
-          const result = await originalExecute(operation);
-          const steps = operation.kind === 'txn' ? operation.success : [];
-          isDead ||= steps.some((step) => step.kind === 'put' && step.value.endsWith(' committed'));
-          return result;
-        };
-      }
-      const earlyWatch = watchStart === 'before' ? store.watch('key/') : undefined;
-      await store.scan('key/');
-      await sharded(clients).transaction((tx) => {
-        for (const key of KEYS)
-          if (action === 'sets') tx.set(key, 'new');
-          else tx.delete(key);
-      });
-      expect(isDead).toBe(true);
-      const changedKeys: string[] = [];
-      for await (const { key, value } of earlyWatch ?? store.watch('key/', { after: 0 })) {
-        if (String(value) !== 'old' && changedKeys.push(String(key)) === KEYS.length) break;
-      }
-      expect(changedKeys.toSorted()).toEqual(KEYS.toSorted());
-    },
-  );
-
   test('acquires a lock, and every shard rejects the holder’s writes once the lock is lost', async () => {
     const { store, clients } = await openShards();
     await store.lock('job', async (signal, token, lockedClient) => {
@@ -211,53 +151,5 @@ describe('sharded()', () => {
       await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
     await expect(store.scan('\0')).rejects.toMatchObject({ code: 'bad_request' });
     expect(() => sharded([])).toThrow(/two clients/);
-  });
-});
-
-function readAll(store: ClusterClient): Promise<readonly (string | undefined)[]> {
-  return Promise.all(KEYS.map((key) => store.getText(key)));
-}
-
-describe('Keys with a TTL from a cross-shard transaction whose client dies after the commit decision', () => {
-  const TTL_MS = 3000;
-
-  /**
-   * Runs a transaction whose client dies after it records the commit decision and before it applies any write. Returns the time
-   * of the commit.
-   */
-  async function commitAndDie(store: ClusterClient, clients: readonly StoreClient[]): Promise<number> {
-    for (const key of KEYS) await store.set(key, 'old');
-    let isDead = false;
-    for (const client of clients) {
-      const originalExecute = client.executeOperation.bind(client);
-      client.executeOperation = async (operation) => {
-        if (isDead) return new Promise(() => undefined);
-        const result = await originalExecute(operation);
-        isDead ||=
-          operation.kind === 'txn' &&
-          operation.success.some((step) => step.kind === 'put' && step.value.endsWith(' committed'));
-        return result;
-      };
-    }
-    await sharded(clients).transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new', { ttlMs: TTL_MS })));
-    expect(isDead).toBe(true);
-    return performance.now();
-  }
-  test('expire on time, even if no other client has completed the commit by then', LONG, async () => {
-    const { store, clients } = await openShards();
-    const committedMs = await commitAndDie(store, clients);
-    await sleep(committedMs + TTL_MS + 1500 - performance.now());
-    expect(await readAll(store)).toEqual(KEYS.map(() => undefined));
-  });
-
-  test('keep their remaining time to live when another client completes the commit', LONG, async () => {
-    const { store, clients } = await openShards();
-    const committedMs = await commitAndDie(store, clients);
-    await sleep(committedMs + TTL_MS / 2 - performance.now());
-    expect(await readAll(store)).toEqual(KEYS.map(() => 'new'));
-    while ((await readAll(store)).some((value) => value !== undefined)) await sleep(20);
-    const lifetimeMs = performance.now() - committedMs;
-    expect(lifetimeMs).toBeGreaterThan(TTL_MS * 0.9);
-    expect(lifetimeMs).toBeLessThan(TTL_MS * 1.45);
   });
 });

@@ -160,3 +160,9 @@ export async function awaitVoters(cluster: Cluster, ids: readonly number[]): Pro
   const expected = JSON.stringify(ids.map((id) => [id, 'voter']));
   await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(listMemberRoles(cluster)) === expected);
 }
+
+export function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
+  const [a, b] = listFollowers(cluster).map((node) => node.id);
+  if (a === undefined || b === undefined) throw new Error('Two followers were expected');
+  return [a, b];
+}

@@ -1,6 +1,11 @@
-/** Tests snapshots, membership changes and reopened directories in a cluster whose threads are connected by sockets. */
-import { expect, test } from 'vitest';
+/** Tests link faults, encryption, restarts, snapshots and membership changes on the transports between the threads of a cluster. */
+import { once } from 'node:events';
+import { type Server, type Socket, connect, createServer } from 'node:net';
+import { expect, test, describe, onTestFinished, vi } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
+import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
+import type { Address } from '../../src/net/address.ts';
+import { listenOn } from '../../src/net/listen.ts';
 import {
   awaitConvergence,
   collectEvents,
@@ -11,7 +16,10 @@ import {
   until,
   awaitVoters,
   runProgram,
+  catchErrorCode,
+  sharedCluster,
 } from './support.ts';
+import { getPeerAddress, describeLinkFaults } from './transport-suite.ts';
 
 test.each(['memory', 'lsm'] as const)('lagging and new members get a snapshot of the %s engine', async (engine) => {
   const cluster = await startCluster({ transport: 'tcp', engine });
@@ -59,4 +67,106 @@ test('a cluster without client ports does not keep the process alive', async () 
     await cluster.client().set('a', '1');
     console.log('done');`);
   expect(result).toEqual({ code: 0, out: 'done\n' });
+});
+
+const HOST = '127.0.0.1';
+
+/** Listens until the test ends. Port 0 is any free port. */
+async function listen(server: Server, port: number): Promise<number> {
+  onTestFinished(() => void server.close());
+  return await listenOn(server, { host: HOST, port });
+}
+
+describeLinkFaults(['channel']);
+
+describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
+  const getCluster = sharedCluster({ transport });
+
+  test('a large value is replicated over slow and lossy links, even to a node that has just restarted', async () => {
+    const cluster = await getCluster();
+    for (const from of [1, 2, 3])
+      for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
+    await cluster.node(1).restart();
+    await expectReplication(cluster, 'x'.repeat(1_000_000));
+  });
+
+  test('a restarted node connects to a frozen peer once that peer thaws', async () => {
+    const cluster = await getCluster();
+    cluster.node(1).freeze();
+    await cluster.node(2).crash();
+    await cluster.node(2).restart();
+    await cluster.node(3).crash();
+    cluster.node(1).thaw();
+    await cluster.client().set('a', '1');
+    expect(await cluster.client({ node: 1 }).getText('a')).toBe('1');
+  });
+});
+
+describe('over tcp', () => {
+  const transport = 'tcp';
+
+  test('peer messages are encrypted, and travel only through the sockets', async () => {
+    // Every node is told to dial a proxy in place of its peer.
+    const targets = new Map<number, Address>();
+    const proxyPorts = new Map<number, number>();
+    const sockets: Socket[] = [];
+    const chunks: Buffer[] = [];
+    let isForwarding = true;
+    for (const id of [1, 2, 3]) {
+      const proxy = createServer((downstream) => {
+        const upstream = connect(defined(targets.get(id), 'target'));
+        for (const [from, to] of [
+          [downstream, upstream],
+          [upstream, downstream],
+        ] as const) {
+          sockets.push(from.setNoDelay(true));
+          from.on('data', (chunk: Buffer) => void (isForwarding && chunks.push(chunk) && to.write(chunk)));
+          from.on('error', () => undefined).on('close', () => to.destroy());
+        }
+      });
+      proxyPorts.set(id, await listen(proxy, 0));
+    }
+    // oxlint-disable-next-line typescript/unbound-method -- It is called with its receiver below.
+    const { setPeers } = SupervisedNode.prototype;
+    const connectSpy = vi.spyOn(SupervisedNode.prototype, 'connect');
+    const setPeersSpy = vi.spyOn(SupervisedNode.prototype, 'setPeers');
+    setPeersSpy.mockImplementation(function (this: SupervisedNode, peers) {
+      for (const { id, address } of peers) targets.set(id, defined(address, 'address'));
+      const proxied = peers.map(({ id }) => ({ id, address: { host: HOST, port: proxyPorts.get(id) ?? 0 } }));
+      setPeers.call(this, proxied);
+    });
+    onTestFinished(() => {
+      connectSpy.mockRestore();
+      setPeersSpy.mockRestore();
+      for (const socket of sockets) socket.destroy();
+    });
+
+    const cluster = await startCluster({ transport });
+    const value = 'readable'.repeat(20_000);
+    await cluster.client().set('a', value);
+    await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
+    expect(Buffer.concat(chunks).includes('readable')).toBe(false);
+    expect(connectSpy).not.toHaveBeenCalled();
+    isForwarding = false;
+    await until('the leader steps down', () => cluster.view().leader === 0);
+    expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
+  });
+
+  test('a node restarts although its old port is taken, and stop() closes all ports', async () => {
+    const [cluster, otherCluster] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
+    const leader = await cluster.leader();
+    const { port } = getPeerAddress(cluster, leader.id);
+    await leader.crash();
+    await listen(
+      createServer((socket) => socket.destroy()),
+      port,
+    );
+    await leader.restart();
+    await expectReplication(cluster, 'ours');
+    expect(await otherCluster.client().getText('a')).toBeUndefined();
+    const addresses = cluster.nodes.map(({ id }) => getPeerAddress(cluster, id));
+    await cluster.stop();
+    for (const address of addresses)
+      await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+  });
 });

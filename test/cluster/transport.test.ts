@@ -1,129 +1,13 @@
 /** A cluster behaves the same whether its threads are connected by MessageChannel or by sockets. */
-import { once } from 'node:events';
-import { type Server, type Socket, connect, createServer } from 'node:net';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import type { Cluster } from '../../src/cluster/cluster.ts';
-import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
-import { defined } from '../../src/lib/assert.ts';
-import type { Address } from '../../src/net/address.ts';
-import { listenOn } from '../../src/net/listen.ts';
-import { LONG, markMatchingTestsAsLong } from '../support/long.ts';
-import { catchErrorCode, collectEvents, expectReplication, sharedCluster, startCluster, until } from './support.ts';
+import { connect } from 'node:net';
+import { describe, test } from 'vitest';
+import { getPeerAddress, describeLinkFaults } from './transport-suite.ts';
+import { collectEvents, startCluster, until } from './support.ts';
 
-const HOST = '127.0.0.1';
-
-function getPeerAddress(cluster: Cluster, id: number): Address {
-  const node = cluster.node(id);
-  return defined(node instanceof SupervisedNode ? node.peerAddress : undefined, 'peer address');
-}
-
-/** Listens until the test ends. Port 0 is any free port. */
-async function listen(server: Server, port: number): Promise<number> {
-  onTestFinished(() => void server.close());
-  return await listenOn(server, { host: HOST, port });
-}
-
-async function awaitOtherLeader(cluster: Cluster, oldLeaderId: number): Promise<void> {
-  await until('another node leads', () => ![0, oldLeaderId].includes(cluster.view().leader));
-}
-
-describe.each(['channel', 'tcp'] as const)('over %s', markMatchingTestsAsLong(/channel/), (transport) => {
-  const getCluster = sharedCluster({ transport });
-
-  test('view() reports which transport is in use', async () => {
-    expect((await getCluster()).view().transport).toBe(transport);
-  });
-
-  test.each<readonly [string, (cluster: Cluster, id: number, other: number) => void]>([
-    ['a partition', (cluster, id) => cluster.partition([[id]])],
-    ['isolation', (cluster, id) => cluster.isolate(id)],
-    ['blocked outgoing links', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
-    ['blocked incoming links', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
-    ['100 % message loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
-    ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
-  ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
-    const cluster = await getCluster();
-    const { id } = await cluster.leader();
-    for (const other of cluster.nodes) if (other.id !== id) inject(cluster, id, other.id);
-    await awaitOtherLeader(cluster, id);
-    await cluster.client().set('b', name);
-    cluster.heal();
-    expect(await cluster.client({ node: id }).getText('b')).toBe(name);
-  });
-
-  test(
-    'a large value is replicated over slow and lossy links, even to a node that has just restarted',
-    LONG,
-    async () => {
-      const cluster = await getCluster();
-      for (const from of [1, 2, 3])
-        for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
-      await cluster.node(1).restart();
-      await expectReplication(cluster, 'x'.repeat(1_000_000));
-    },
-  );
-
-  test('a restarted node connects to a frozen peer once that peer thaws', LONG, async () => {
-    const cluster = await getCluster();
-    cluster.node(1).freeze();
-    await cluster.node(2).crash();
-    await cluster.node(2).restart();
-    await cluster.node(3).crash();
-    cluster.node(1).thaw();
-    await cluster.client().set('a', '1');
-    expect(await cluster.client({ node: 1 }).getText('a')).toBe('1');
-  });
-});
+describeLinkFaults(['tcp']);
 
 describe('over tcp', () => {
   const transport = 'tcp';
-
-  test('peer messages are encrypted, and travel only through the sockets', async () => {
-    // Every node is told to dial a proxy in place of its peer.
-    const targets = new Map<number, Address>();
-    const proxyPorts = new Map<number, number>();
-    const sockets: Socket[] = [];
-    const chunks: Buffer[] = [];
-    let isForwarding = true;
-    for (const id of [1, 2, 3]) {
-      const proxy = createServer((downstream) => {
-        const upstream = connect(defined(targets.get(id), 'target'));
-        for (const [from, to] of [
-          [downstream, upstream],
-          [upstream, downstream],
-        ] as const) {
-          sockets.push(from.setNoDelay(true));
-          from.on('data', (chunk: Buffer) => void (isForwarding && chunks.push(chunk) && to.write(chunk)));
-          from.on('error', () => undefined).on('close', () => to.destroy());
-        }
-      });
-      proxyPorts.set(id, await listen(proxy, 0));
-    }
-    // oxlint-disable-next-line typescript/unbound-method -- It is called with its receiver below.
-    const { setPeers } = SupervisedNode.prototype;
-    const connectSpy = vi.spyOn(SupervisedNode.prototype, 'connect');
-    const setPeersSpy = vi.spyOn(SupervisedNode.prototype, 'setPeers');
-    setPeersSpy.mockImplementation(function (this: SupervisedNode, peers) {
-      for (const { id, address } of peers) targets.set(id, defined(address, 'address'));
-      const proxied = peers.map(({ id }) => ({ id, address: { host: HOST, port: proxyPorts.get(id) ?? 0 } }));
-      setPeers.call(this, proxied);
-    });
-    onTestFinished(() => {
-      connectSpy.mockRestore();
-      setPeersSpy.mockRestore();
-      for (const socket of sockets) socket.destroy();
-    });
-
-    const cluster = await startCluster({ transport });
-    const value = 'readable'.repeat(20_000);
-    await cluster.client().set('a', value);
-    await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
-    expect(Buffer.concat(chunks).includes('readable')).toBe(false);
-    expect(connectSpy).not.toHaveBeenCalled();
-    isForwarding = false;
-    await until('the leader steps down', () => cluster.view().leader === 0);
-    expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
-  });
 
   test('the peer port rejects a connection that does not use the cluster’s shared secret', async () => {
     const cluster = await startCluster({ transport, nodes: 1 });
@@ -134,23 +18,5 @@ describe('over tcp', () => {
       'the connection is rejected',
       () => socket.destroyed && events.some(({ text }) => text.includes('no secret')),
     );
-  });
-
-  test('a node restarts although its old port is taken, and stop() closes all ports', LONG, async () => {
-    const [cluster, otherCluster] = await Promise.all([startCluster({ transport }), startCluster({ transport })]);
-    const leader = await cluster.leader();
-    const { port } = getPeerAddress(cluster, leader.id);
-    await leader.crash();
-    await listen(
-      createServer((socket) => socket.destroy()),
-      port,
-    );
-    await leader.restart();
-    await expectReplication(cluster, 'ours');
-    expect(await otherCluster.client().getText('a')).toBeUndefined();
-    const addresses = cluster.nodes.map(({ id }) => getPeerAddress(cluster, id));
-    await cluster.stop();
-    for (const address of addresses)
-      await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 });

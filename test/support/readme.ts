@@ -1,12 +1,13 @@
 /** Extracts the examples from the documentation, and creates a project in which they can run. */
 import { execFile, spawn } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
+import { at } from '../../src/lib/assert.ts';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -114,4 +115,13 @@ export function raiseTimeLimit(program: string): string {
 /** Masks the numbers in a line, because the index of a write and the leader differ from run to run. */
 export function maskNumbers(line: string): string {
   return line.replaceAll(/\d+/g, 'N');
+}
+
+/** Runs the program with this number, counted from 1, among the blocks tagged `run`. It must print what its comments say. */
+export async function expectDocumentedOutput(number: number, folder: string): Promise<void> {
+  const code = at(findCodeBlocks('run'), number - 1);
+  const file = `program-${number}.mjs`;
+  writeFileSync(join(folder, file), code);
+  const expectedLines = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
+  expect(await runAndReadOutput([file], folder)).toBe(expectedLines.join(''));
 }

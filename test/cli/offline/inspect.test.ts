@@ -1,14 +1,12 @@
 /** Tests `inspect` on data directories that are intact, end in a torn write, are damaged at any byte, or have a newer format. */
 import { describe, expect, test } from 'vitest';
 import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
-import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { writeChecksummedJson } from '../../../src/storage/checksummed-json.ts';
 import { getStride } from '../../support/iterations.ts';
 import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
-import { LONG } from '../../support/long.ts';
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
@@ -195,20 +193,6 @@ describe('inspect()', () => {
         message: 'the log begins after 6, but the newest snapshot ends at 4',
       },
     ]);
-  });
-
-  test('never throws if a file is replaced with random bytes', LONG, () => {
-    const random = new Random(20_261_123);
-    for (let run = 0; run < 200; run++) {
-      const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');
-      const paths = listFiles(fs, DIRECTORY);
-      const path = paths[random.int(0, paths.length - 1)] ?? '';
-      fs.overwriteFile(
-        path,
-        Uint8Array.from({ length: random.int(0, 400) }, () => random.int(0, 255)),
-      );
-      expect(() => inspectDirectory(fs, true)).not.toThrow();
-    }
   });
 
   test('yields the name and size of each file that it has read, to report progress', () => {

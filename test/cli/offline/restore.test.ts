@@ -1,159 +1,36 @@
 /** Tests that both engines restore a backup with its revisions and leases, and that a damaged backup is rejected. */
-import { createHash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
-import { concatBytes, toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { CorruptionError } from '../../../src/lib/errors.ts';
+import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
-import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
-import type { KeyValue } from '../../../src/kv/operation.ts';
-import { type Query, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
-import type { ReadProgress } from '../../../src/cli/offline/report.ts';
+import { type KeyValue, encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
-import { BackupRestorer, computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
+import { computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
-import { compareRevisions } from '../../../src/storage/history.ts';
-import { openStore } from '../../../src/storage/open-store.ts';
-import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
-import { SoloNode } from '../../node/solo.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { LONG } from '../../support/long.ts';
+import type { SoloNode } from '../../node/solo.ts';
+import {
+  RESTORE_TIME_MS,
+  ALL_KEYS_QUERY,
+  createKeyValue,
+  LOW_ID,
+  KEY_VALUES,
+  buildEtcdBackup,
+  encodeWithChecksum,
+  createDisk,
+  verify,
+  restore,
+  startNode,
+  runQuery,
+} from './backups.ts';
 
-const BACKUP_FILE = 'backup.snapshot';
-const RESTORE_TIME_MS = Date.UTC(2026, 6, 1, 12);
 const RESTORED_REVISION = computeRestoreRevision(9, RESTORE_TIME_MS);
-const ALL_KEYS_QUERY = {
-  kind: 'page',
-  range: { start: '', end: undefined },
-  revision: 0,
-  limit: 100,
-} as const;
-
-function createKeyValue(key: string, value: string, modRevision: number, overrides: Partial<KeyValue> = {}): KeyValue {
-  return {
-    key,
-    value: encodeUtf8(value),
-    createRevision: modRevision,
-    modRevision,
-    version: 1,
-    lease: 0n,
-    ...overrides,
-  };
-}
-
-/** This id looks like that of a single-key lease. */
-const LOW_ID = -(2n ** 62n) - 4097n;
-
-/**
- * The sample data includes a binary key, and two keys with the same revision. The backup has a record for one lease, but none for
- * lease 99.
- */
-const KEY_VALUES = [
-  createKeyValue('apple', 'red', 7, { createRevision: 3, version: 4 }),
-  createKeyValue('pear', 'green', 5, { lease: LOW_ID }),
-  createKeyValue('plum', 'blue', 5, { lease: 99n }),
-  createKeyValue('\xff', '', 2),
-];
-
-/**
- * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a deleted key.
- */
-function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
-  const defaults = { subRevision: 0, lease: 0n, value: 'old' };
-  const versions: Version[] = [
-    { ...defaults, key: 'apple', revision: 3, createRevision: 3, version: 1 },
-    { ...defaults, key: 'gone', revision: 3, subRevision: 1, createRevision: 3, version: 1 },
-    { ...defaults, key: 'gone', revision: 9, createRevision: 0, version: 0, value: '' },
-    ...keyValues.map(({ key, value, createRevision, modRevision: revision, version, lease }, i) => ({
-      key,
-      revision,
-      subRevision: i,
-      createRevision,
-      version,
-      lease,
-      value: toLatin1(value),
-    })),
-  ];
-  const lease = { id: LOW_ID, ttlSeconds: 60, remainingSeconds: 42 };
-  return encodeWithChecksum([
-    { name: 'auth', keyValues: () => [{ key: encodeUtf8('authEnabled'), value: Uint8Array.of(1) }] },
-    {
-      name: 'key',
-      keyValues: () => versions.toSorted(compareRevisions).map((version) => encodeVersionRow(version, true)),
-    },
-    { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
-  ]);
-}
-
-function encodeWithChecksum(buckets: readonly BoltBucket[]): Uint8Array {
-  const pages = concatBytes(Array.from(encodeBoltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()));
-  return concatBytes([pages, createHash('sha256').update(pages).digest()]);
-}
-
-function createDisk(bytes: Uint8Array): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.overwriteFile(BACKUP_FILE, bytes);
-  return fs;
-}
-
-function runToEnd<T>(work: Generator<ReadProgress, T>): T {
-  for (;;) {
-    const step = work.next();
-    if (step.done === true) return step.value;
-  }
-}
-
-function verify(fs: CrashFileSystem): unknown {
-  const restorer = new BackupRestorer(BACKUP_FILE, fs);
-  try {
-    return runToEnd(restorer.verify());
-  } finally {
-    restorer.close();
-  }
-}
-
-function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = RESTORE_TIME_MS): void {
-  const restorer = new BackupRestorer(BACKUP_FILE, fs);
-  runToEnd(restorer.verify());
-  const target = {
-    directory: 'data',
-    nodeId: 1,
-    initialMembers: [1],
-    cluster: 'new',
-    engine,
-    epochMs,
-    createDirectoryId: () => 'restored',
-  };
-  runToEnd(restorer.restore(target));
-  restorer.close();
-}
-
-function startNode(fs: CrashFileSystem, engine: EngineKind): SoloNode {
-  const solo = new SoloNode({
-    fs,
-    voters: [1],
-    dataDirectoryId: 'restored',
-    openStore: (disk, directory) => openStore({ fs: disk, directory, choice: { kind: engine } }),
-  });
-  solo.runTurns(10_000);
-  return solo;
-}
 
 function putKey(solo: SoloNode): void {
   const replies = solo.submit(createWriteRequest(createPut('a', '')));
   solo.runTurns();
   expect(replies).toMatchObject([{ kind: 'done' }]);
-}
-
-function runQuery(solo: SoloNode, query: Query): QueryResult {
-  const replies = solo.submit({ kind: 'query', query });
-  solo.runTurns();
-  const [reply] = replies;
-  if (reply?.kind !== 'read') throw new Error(`Expected a read reply, got ${reply?.kind}`);
-  return reply.result;
 }
 
 /** Watches all keys from the revision after `after`, and returns the last event. */
@@ -285,10 +162,11 @@ test('a backup whose revision exceeds the one computed from the current time sti
   expect(first).toBeLessThan(5.1e13);
 });
 
+const buildDatabaseWith = (changes: Partial<KeyValue>): Uint8Array =>
+  buildEtcdBackup([createKeyValue('k', '', 5, changes)]).subarray(0, -32);
+
 describe('the database file of an etcd member', () => {
   const database = buildEtcdBackup(KEY_VALUES.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
-  const buildDatabaseWith = (changes: Partial<KeyValue>): Uint8Array =>
-    buildEtcdBackup([createKeyValue('k', '', 5, changes)]).subarray(0, -32);
 
   test('is accepted without a checksum, also with unused pages at its end', () => {
     for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])])
@@ -315,28 +193,5 @@ describe('the database file of an etcd member', () => {
     expect(runQuery(startNode(fs, engine), ALL_KEYS_QUERY)).toMatchObject({
       keyValues: [{ key: 'apple' }, { key }],
     });
-  });
-
-  test('is either rejected as corrupt or restored to a working store after random bytes were changed', LONG, () => {
-    const random = new Random('mutations');
-    const usedOffsets = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
-    const outcomes = new Set<string>();
-    for (let i = 0; i < 600; i++) {
-      const bytes = new Uint8Array(database);
-      for (let n = random.int(1, 3); n > 0; n--)
-        bytes[random.pick(usedOffsets)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
-      const fs = createDisk(bytes);
-      try {
-        verify(fs);
-      } catch (error) {
-        expect(error).toBeInstanceOf(CorruptionError);
-        outcomes.add('rejected');
-        continue;
-      }
-      const engine = random.pick(['memory', 'lsm'] as const);
-      restore(fs, engine);
-      outcomes.add(runQuery(startNode(fs, engine), ALL_KEYS_QUERY).kind);
-    }
-    expect(outcomes).toEqual(new Set(['rejected', 'page']));
   });
 });

@@ -1,5 +1,6 @@
 /** Checks two-phase commit in more scenarios, and checks that the model detects every mutant of the protocol. */
 import { describe, expect, test } from 'vitest';
+import { defined } from '../../../src/lib/assert.ts';
 import { PROTOCOL_MUTANTS, loadMutant } from './mutants.ts';
 import {
   SLOW_SCENARIOS,
@@ -54,4 +55,11 @@ describe('the model detects a protocol that', () => {
       expect(result.error).toBeInstanceOf(ProtocolViolation);
     },
   );
+});
+
+describe('two-phase commit is strictly serializable', () => {
+  test('if a client dies at any step while another client garbage-collects coordinator records', async () => {
+    const scenario = SCENARIOS.get('a concurrent sweep');
+    expect(explainFailure(await searchClientDeaths(defined(scenario, 'The scenario')))).toBe('');
+  });
 });

@@ -11,7 +11,6 @@ import { command as nodeCommand, parseNodeOptions } from '../../src/cli/commands
 import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 import { CliProcess, runCli } from './processes.ts';
-import { LONG } from '../support/long.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
 const resolvePath = (name: string): string => join(folder, name);
@@ -80,7 +79,7 @@ async function runGetWithoutCertificate(...args: readonly string[]): Promise<str
   return `${exitStatus} ${err}`;
 }
 
-test('a command without certificates explains what is missing', LONG, async () => {
+test('a command without certificates explains what is missing', async () => {
   expect(await runGetWithoutCertificate()).toMatch(/^69 .*This port requires TLS/);
   expect(await runGetWithoutCertificate('--ca', resolvePath('ca.pem'))).toMatch(
     /^69 .*it requires a client certificate/,
@@ -88,34 +87,30 @@ test('a command without certificates explains what is missing', LONG, async () =
   expect(await runGetWithoutCertificate('--ca', resolvePath('none.pem'))).toMatch(/^64 .*Cannot use TLS: .*none\.pem/);
 });
 
-test(
-  'a server warns about an expired certificate at startup, and reports the problem in its metrics',
-  LONG,
-  async () => {
-    writeFileSync(resolvePath('old.pem'), EXPIRED_CERT.cert);
-    const expiredArgs = ['--cert', resolvePath('old.pem'), '--key', resolvePath('other.key')];
-    const server = new CliProcess([
-      'serve',
-      '-n',
-      '1',
-      '--client-port',
-      '0',
-      '--data',
-      resolvePath('old'),
-      ...expiredArgs,
-    ]);
-    onTestFinished(async () => void (await server.stop()));
-    const [, address = ''] = await server.waitForOutput(/ -e (\S+) --ca CA/);
-    const problem = 'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
-    expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
-    // The request skips certificate verification, as Prometheus can be configured to do.
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const options = { rejectUnauthorized: false, agent: false };
-      request(`https://${address}/metrics`, options, resolve).on('error', reject).end();
-    });
-    expect(await readText(response)).toMatch(/^oxide_kv_problems 1$/m);
-  },
-);
+test('a server warns about an expired certificate at startup, and reports the problem in its metrics', async () => {
+  writeFileSync(resolvePath('old.pem'), EXPIRED_CERT.cert);
+  const expiredArgs = ['--cert', resolvePath('old.pem'), '--key', resolvePath('other.key')];
+  const server = new CliProcess([
+    'serve',
+    '-n',
+    '1',
+    '--client-port',
+    '0',
+    '--data',
+    resolvePath('old'),
+    ...expiredArgs,
+  ]);
+  onTestFinished(async () => void (await server.stop()));
+  const [, address = ''] = await server.waitForOutput(/ -e (\S+) --ca CA/);
+  const problem = 'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
+  expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
+  // The request skips certificate verification, as Prometheus can be configured to do.
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    const options = { rejectUnauthorized: false, agent: false };
+    request(`https://${address}/metrics`, options, resolve).on('error', reject).end();
+  });
+  expect(await readText(response)).toMatch(/^oxide_kv_problems 1$/m);
+});
 
 test.each([
   [['--cert', resolvePath('node.pem')], 'TLS needs --cert and --key'],

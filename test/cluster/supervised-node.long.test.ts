@@ -4,25 +4,20 @@ import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { startCluster, until } from './support.ts';
-import { LONG } from '../support/long.ts';
 
-test(
-  'the supervisor lets the result of a call be garbage-collected while the node’s thread is still running',
-  LONG,
-  async () => {
-    setFlagsFromString('--expose-gc');
-    const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
-    const cluster = await startCluster({ nodes: 1 });
-    await cluster.client().set('x', '1');
-    const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
-    const pageRef = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
-    await until('the result is garbage-collected', () => {
-      collectGarbage();
-      return pageRef.deref() === undefined;
-    });
-  },
-);
+test('the supervisor lets the result of a call be garbage-collected while the node’s thread is still running', async () => {
+  setFlagsFromString('--expose-gc');
+  const collectGarbage: unknown = runInNewContext('gc');
+  if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
+  const cluster = await startCluster({ nodes: 1 });
+  await cluster.client().set('x', '1');
+  const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
+  const pageRef = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
+  await until('the result is garbage-collected', () => {
+    collectGarbage();
+    return pageRef.deref() === undefined;
+  });
+});
 
 test('overlapping restart() calls start only one thread and emit one restart event', async () => {
   const cluster = await startCluster({ nodes: 1 });

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { ROOT } from './support/readme.ts';
-import { LONG } from './support/long.ts';
 
 interface Example {
   readonly path: string;
@@ -86,7 +85,7 @@ const examples = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'ut
   .filter((name) => /\.tsx?$/.test(name))
   .flatMap((name) => findExamples(`src/${name.replaceAll('\\', '/')}`));
 
-test('every example compiles', { ...LONG, timeout: 120_000 }, () => {
+test('every example compiles', { timeout: 120_000 }, () => {
   expect(examples).not.toEqual([]);
   // An example with a type error is added on purpose. Its error proves that the compiler ran and found the package's types.
   const invalidExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };

@@ -1,0 +1,142 @@
+/** Tests that another project can bundle the packed package, type-check against it, and run its lab and its `etcd`. */
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { rolldown } from 'rolldown';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { ROOT, manifest, run, folder, packageDirectory, usePackedPackage } from './support/packed-package.ts';
+
+/** Returns a program that uses the public types to set a key to `value`. */
+function createTypedConsumer(value: string): string {
+  return `
+      import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
+      const options: ClusterOptions = { nodes: 3, clientPorts: true };
+      import { SimulatedCluster, simulate } from 'oxide-kv/simulate';
+      export const runSimulation = () => simulate({ seeds: 5 }, async ({ spawn, client }) => {
+        await spawn('anna', ({ client: own }) => own.set('a', '1')).done;
+        await client.get('a');
+      });
+      export const advanceTime = async (): Promise<void> => (await SimulatedCluster.start({ nodes: 1 })).advance(1000);
+      // A library's declaration files must be able to name the inferred types of its exports.
+      export const createClient = (cluster: Cluster) => cluster.client();
+      export const pickMethods = ({ lock, scan, set, transaction, watch }: ClusterClient) =>
+        ({ lock, scan, set, transaction, watch });
+      export async function run(): Promise<string | undefined> {
+        const cluster = await Cluster.start(options);
+        const client: ClusterClient = cluster.client({ timeoutMs: 1000 });
+        const index: number = await client.set('a', ${value});
+        const other = await connect(['127.0.0.1:9001']);
+        await other.close();
+        try { return await client.getText('a'); } catch (error) {
+          if (error instanceof OxideError && error.code === 'unknown') return String(index);
+          throw error;
+        } finally {
+          await cluster.stop();
+        }
+      }
+    `;
+}
+
+usePackedPackage();
+
+describe('the published package', () => {
+  test('writes a lab skeleton that strict TypeScript compiles, and runs the lab checks on the skeleton', () => {
+    const lab = [join(packageDirectory, 'dist/bin/oxide-kv.js'), 'lab'];
+    const cwd = mkdtempSync(join(folder, 'lab'));
+    run(process.execPath, [...lab, 'init'], cwd);
+    const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    run(process.execPath, [tsc, '--noEmit', '--strict', '--erasableSyntaxOnly', '--lib', 'es2020', 'raft.ts'], cwd);
+    const check = (): object => spawnSync(process.execPath, lab, { cwd, encoding: 'utf8', timeout: 60_000 });
+    expect(check()).toMatchObject({
+      status: 1,
+      stdout: expect.stringMatching(/^✗ Stage 1, .*without a running timer/s),
+      stderr: '',
+    });
+    const path = join(cwd, 'raft.ts');
+    writeFileSync(path, readFileSync(path, 'utf8').replace('this.io = io;', "io.setTimer('election', 150);"));
+    expect(check()).toMatchObject({
+      status: 1,
+      stdout: expect.stringContaining('/raft.failure.html'),
+      stderr: '',
+    });
+    expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-failure="{');
+  });
+
+  test.each(['SIGTERM', 'SIGINT'] as const)(
+    'runs through a symbolic link named etcd, and exits on %s',
+    async (signal) => {
+      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+        cwd: folder,
+      });
+      onTestFinished(() => void child.kill('SIGKILL'));
+      let log = '';
+      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+      await expect.poll(() => log).toContain('ready to serve client requests');
+      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+      expect(await health.json()).toMatchObject({ health: 'true' });
+      child.kill(signal);
+      expect(await once(child, 'exit')).toEqual([0, null]);
+      expect(readdirSync(folder)).not.toContain('data');
+    },
+  );
+
+  test.each([
+    ['es', 'mjs'],
+    ['cjs', 'cjs'],
+  ] as const)(
+    'starts a cluster from a bundle in the %s format, and asks to install the package if it is missing',
+    async (format, extension) => {
+      const input = join(folder, 'server.mjs');
+      const program = `
+      import { Cluster } from 'oxide-kv';
+      const onStarted = async (cluster) => {
+        await cluster.stop();
+        console.log('It has started');
+      };
+      Cluster.start({ nodes: 1 }).then(onStarted, ({ message }) => console.log(message));
+    `;
+      writeFileSync(input, program);
+      // A CommonJS bundle gets an empty `import.meta` here, as it would from esbuild.
+      const define: Record<string, string> = format === 'cjs' ? { 'import.meta': '{}' } : {};
+      const bundle = await rolldown({ input, platform: 'node', logLevel: 'silent', transform: { define } });
+      const dir = join(folder, 'bundle');
+      await bundle.write({ dir, format, entryFileNames: `server.${extension}` });
+      expect(run(process.execPath, [join(dir, `server.${extension}`)], folder).trim()).toBe('It has started');
+      const otherFolder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
+      onTestFinished(() => rmSync(otherFolder, { recursive: true, force: true }));
+      cpSync(dir, otherFolder, { recursive: true });
+      expect(run(process.execPath, [join(otherFolder, `server.${extension}`)], otherFolder)).toContain(
+        'install the package',
+      );
+    },
+  );
+
+  test.each(['node16', 'nodenext', 'preserve'])(
+    'has types that compile in strict mode and reject wrong usage, with --module %s',
+    (module) => {
+      const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+      const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;
+      const args = flags.split(' ');
+      // Checking the declaration files of libraries is slow, so only one of the cases does it.
+      if (module !== 'nodenext') args.push('--skipLibCheck');
+      for (const kind of ['mts', 'cts']) {
+        writeFileSync(join(folder, `right.${kind}`), createTypedConsumer("new TextEncoder().encode('1')"));
+        writeFileSync(join(folder, `wrong.${kind}`), createTypedConsumer('1'));
+      }
+      const files = ['right.mts', 'wrong.mts', 'right.cts', 'wrong.cts'];
+      const { stdout } = spawnSync(process.execPath, [tsc, ...args, '--types', 'node', ...files], {
+        cwd: folder,
+        encoding: 'utf8',
+        timeout: 60_000,
+      });
+      expect(stdout.match(/^\S.*error TS\d+/gm)?.toSorted()).toEqual([
+        expect.stringMatching(/^wrong\.cts.*TS2345$/),
+        expect.stringMatching(/^wrong\.mts.*TS2345$/),
+      ]);
+    },
+  );
+});
