@@ -5,6 +5,7 @@ import { defaultExclude, defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const ROOT = fileURLToPath(new URL('.', import.meta.url));
+const LONG_FILES = 'test/**/*.long.test.{ts,tsx}';
 
 /** These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle. */
 const QUICK_V8_FLAGS = [
@@ -73,7 +74,7 @@ function listRandomizedFiles(): string[] {
   return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
     .filter((path) => /\.test\.tsx?$/.test(path))
     .map((path) => `test/${path}`)
-    .filter((path) => /support\/(?:iterations|long)\.ts/.test(readFileSync(`${ROOT}${path}`, 'utf8')));
+    .filter((path) => readFileSync(`${ROOT}${path}`, 'utf8').includes('support/iterations.ts'));
 }
 
 // `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
@@ -83,12 +84,8 @@ export default defineConfig(({ mode }) => ({
   // Files in dist/ change only because a source file changed, which has already triggered a run.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {
-    include:
-      mode === 'long'
-        ? ['test/**/*.long.test.{ts,tsx}', ...listRandomizedFiles()]
-        : ['test/**/*.test.ts', 'test/**/*.test.tsx'],
-    exclude: mode === 'quick' ? [...defaultExclude, '**/*.long.test.{ts,tsx}'] : defaultExclude,
-    runner: 'test/support/runner.ts',
+    include: mode === 'long' ? [LONG_FILES, ...listRandomizedFiles()] : ['test/**/*.test.{ts,tsx}'],
+    exclude: mode === 'quick' ? [...defaultExclude, LONG_FILES] : defaultExclude,
     globalSetup: ['test/support/build.ts'],
     // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.
     testTimeout: 60_000,

@@ -120,11 +120,6 @@ describe('the sources', () => {
   test('neither retry tests nor expect them to fail', () => {
     expect(findLines(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
   });
-
-  test('import long.ts only in test files, because the long test run does not search helper files for it', () => {
-    const helpers = [...sources].filter(([path]) => !/\.test\.tsx?$/.test(path));
-    expect(findLines(/from '.*\/long\.ts'/, helpers)).toEqual([]);
-  });
 });
 
 describe('the sources and the documentation', () => {
