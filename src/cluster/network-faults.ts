@@ -73,12 +73,7 @@ export class NetworkFaults {
     this.#groupByNode = groupByNode;
     this.#groupCount = groups.length;
     this.#applyFaults();
-    const groupTexts = groups.map((group) => group.map((id) => `n${id}`).join(' '));
-    this.#logAction(
-      0,
-      { kind: 'partition', groups: groups.map((group) => [...group]) },
-      `partition ${groupTexts.join(' | ')}`,
-    );
+    this.#logAction(0, { kind: 'partition', groups: groups.map((group) => [...group]) }, formatPartition(groups));
   }
 
   isolate(id: number): void {
@@ -142,6 +137,11 @@ export class NetworkFaults {
     }
     this.#faultyLinks = faultyLinks;
   }
+}
+
+/** Formats a partition as `partition n1 n2 | n3 n4 n5`. */
+export function formatPartition(groups: readonly (readonly number[])[]): string {
+  return `partition ${groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ')}`;
 }
 
 function describeLinkFaults(to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): string {

@@ -13,7 +13,7 @@ import type { File } from '../../src/storage/fs.ts';
 import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux } from '../support/requirements.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { failNthCall, hasPendingChanges } from '../support/disk-faults.ts';
 
 function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
@@ -106,7 +106,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
   file.write(encodeUtf8('old'), 0);
   file.sync();
   fs.syncDirectory('.');
-  expect(fs.hasPendingChanges).toBe(false);
+  expect(hasPendingChanges(fs)).toBe(false);
   return { fs, file };
 }
 
@@ -123,11 +123,11 @@ describe('CrashFileSystem', () => {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
-      expect(fs.hasPendingChanges).toBe(true);
+      expect(hasPendingChanges(fs)).toBe(true);
       const recovered = fs.crash(new Random(0), mode);
       expect(recovered.peekFile('f')).toEqual(encodeUtf8(mode === 'loseAll' ? 'old' : 'newer'));
       expect(recovered.list('.')).toEqual(mode === 'loseAll' ? ['f'] : ['f', 'g']);
-      expect(recovered.hasPendingChanges).toBe(false);
+      expect(hasPendingChanges(recovered)).toBe(false);
     }
   });
 

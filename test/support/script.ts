@@ -136,8 +136,14 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       hold: (args) => this.#messages.startHolding(this.parseFilter(args)),
       deliver: (args) => this.#messages.deliver(this.selectMessages(args)),
       drop: (args) => this.#messages.drop(this.selectMessages(args)),
-      duplicate: (args) => this.#messages.duplicate(this.selectMessages(args)),
-      reverse: (args) => this.#messages.reverse(this.selectMessages(args)),
+      duplicate: (args) => {
+        for (const message of this.selectMessages(args)) this.#messages.holdMessage({ ...message });
+      },
+      reverse: (args) => {
+        const messages = this.selectMessages(args);
+        this.#messages.drop(messages);
+        for (const message of messages.toReversed()) this.#messages.holdMessage(message);
+      },
       run: (args) => {
         if (args[0] === 'until') this.#runUntil(args.slice(1));
         else this.#network.run(this.#network.nowMs + parseMilliseconds(args[0]));

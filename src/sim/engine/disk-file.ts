@@ -48,11 +48,6 @@ export function createFileFromContent(content: FileContent): DiskFile {
   return { kind: 'file', content, changes: [] };
 }
 
-/** Whether a power cut now could lose something. */
-export function hasPendingChanges({ changes }: DiskFile): boolean {
-  return changes.some(({ state }) => state === 'pending');
-}
-
 /** Changes a file. The change is pending until the next {@link resolvePendingChanges}. */
 export function changeFile(file: DiskFile, change: DataChange): void {
   file.changes.push({ change, undo: applyChange(file.content, change), state: 'pending' });

@@ -16,7 +16,6 @@ import {
   changeFile,
   copyContent,
   createFileFromContent,
-  hasPendingChanges,
   createFile,
   readRange,
   readAll,
@@ -178,12 +177,6 @@ export class CrashFileSystem implements FileSystem {
     return totalBytes;
   }
 
-  /** Whether a power cut now could lose something. */
-  get hasPendingChanges(): boolean {
-    if (this.#pendingDirectoryChanges.length > 0) return true;
-    return [...this.#iterateFiles()].some(hasPendingChanges);
-  }
-
   /** Cuts the power and returns the disk as it is found afterwards. This instance no longer works. */
   crash(random: Random, mode: CrashMode = 'random'): CrashFileSystem {
     this.#isPoweredOff = true;
@@ -194,7 +187,7 @@ export class CrashFileSystem implements FileSystem {
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
-      const survivor = survivors.get(file) ?? this.#crashFile(file, random, { keepRatio, mode });
+      const survivor = survivors.get(file) ?? this.#crashFile(file, random, keepRatio, mode);
       survivors.set(file, survivor);
       return survivor;
     });
@@ -207,13 +200,10 @@ export class CrashFileSystem implements FileSystem {
 
   #copyDisk(view: 'cached' | 'durable', copyFile: (file: DiskFile) => DiskFile): CrashFileSystem {
     const copyTree = (source: Directory): Directory => {
-      const directory = createDirectory();
-      for (const [name, node] of source[view]) {
-        const copiedNode = node.kind === 'directory' ? copyTree(node) : copyFile(node);
-        directory.cached.set(name, copiedNode);
-        directory.durable.set(name, copiedNode);
-      }
-      return directory;
+      const entries: Directory['durable'] = new Map();
+      for (const [name, node] of source[view])
+        entries.set(name, node.kind === 'directory' ? copyTree(node) : copyFile(node));
+      return createDirectory(entries);
     };
     const image = { root: copyTree(this.#root), pendingDirectoryChanges: [] };
     return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
@@ -385,19 +375,15 @@ export class CrashFileSystem implements FileSystem {
   /** Returns how many bytes of a write fit on the disk. */
   #countFittingBytes(inode: DiskFile, offset: number, length: number): number {
     if (this.capacityBytes === Infinity) return length;
-    const sizeMax = inode.content.holeStart + Math.max(0, this.capacityBytes - this.usedBytes);
+    const sizeMax = inode.content.holeStart + this.freeBytes();
     return Math.max(0, Math.min(length, sizeMax - offset));
   }
 
   /** Returns what is left of a file after a power cut. */
-  #crashFile(
-    inode: DiskFile,
-    random: Random,
-    options: { readonly keepRatio: number; readonly mode: CrashMode },
-  ): DiskFile {
+  #crashFile(inode: DiskFile, random: Random, keepRatio: number, mode: CrashMode): DiskFile {
     const content = computeContentAfterPowerCut(inode, (change, survivingContent) => {
-      if (random.chance(options.keepRatio)) applyChange(survivingContent, change);
-      else if (change.kind === 'write' && options.mode === 'random' && random.chance(0.5))
+      if (random.chance(keepRatio)) applyChange(survivingContent, change);
+      else if (change.kind === 'write' && mode === 'random' && random.chance(0.5))
         this.#applyTornWrite(survivingContent, change, random);
     });
     return createFileFromContent(content);
@@ -466,8 +452,9 @@ export class CrashFileSystem implements FileSystem {
   }
 }
 
-function createDirectory(): Directory {
-  return { kind: 'directory', cached: new Map(), durable: new Map() };
+/** Creates a durable directory, which takes ownership of `entries`. */
+export function createDirectory(entries: Directory['durable'] = new Map()): Directory {
+  return { kind: 'directory', cached: new Map(entries), durable: entries };
 }
 
 function splitPath(path: string): string[] {

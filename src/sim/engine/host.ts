@@ -3,10 +3,10 @@
  * data.
  */
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
+import type { NodeOptions } from '../../node/env.ts';
 import type { SafetyHooks } from '../../node/safety-hooks.ts';
 import type { NodeEvent } from '../../node/events.ts';
 import type { Node } from '../../node/node.ts';
-import type { RaftConfig } from '../../raft/config.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { Rules } from '../../raft/rules.ts';
 import type { StorageChoice } from '../../storage/open-store.ts';
@@ -21,38 +21,27 @@ export type MutantRegistry = (name: string | undefined) => {
   readonly safetyHooks: SafetyHooks;
 };
 
-/** The settings of a simulated node, which are the same at every start. */
-export interface SimNodeSettings {
-  readonly id: NodeId;
-  /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
-  readonly voters: readonly NodeId[];
+/** The settings of a simulated node, which are the same at every start. Most are options of the real node. */
+export interface SimNodeSettings
+  extends
+    Required<Pick<NodeOptions, 'raft' | 'trailingEntries' | 'segmentBytesMax' | 'historyRevisions' | 'reserveBytes'>>,
+    Pick<
+      NodeOptions,
+      'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'
+    >,
+    Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn'> {
   /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;
-  readonly raft: Partial<RaftConfig>;
-  /** Name of the cluster, which nodes compare in their handshake. */
-  readonly cluster: string;
-  /** See `NodeOptions.shouldCampaignOnBootstrap`. */
-  readonly shouldCampaignOnBootstrap?: boolean;
-  /** See `NodeOptions.soleVoterWaitMs`. */
-  readonly soleVoterWaitMs?: number;
-  readonly requestTimeoutMs: number;
-  readonly snapshotEntries: number;
-  /** How many entries below the index of a snapshot stay in the log for slow followers. */
-  readonly trailingEntries: number;
-  readonly segmentBytesMax: number;
-  /** Minimum number of revisions that stay readable. */
-  readonly historyRevisions: number;
-  /** A fixed size limit for the history. By default, the limit is derived from the size of the data and the free disk space. */
-  readonly historyBytesMax?: number;
-  /** A node rejects client writes when its disk has less free space than this. */
-  readonly reserveBytes: number;
-  /** See `NodeOptions.memoryBytesMax`. */
-  readonly memoryBytesMax?: number | undefined;
-  /** See `NodeOptions.readWorkPerTurn`. */
-  readonly readWorkPerTurn?: number | undefined;
   readonly storage: StorageChoice;
   /** The name of the mutant that this run uses, or undefined for a correct node. */
   readonly mutantName: string | undefined;
+}
+
+export interface QueuedRequest {
+  /** The caller chooses the id, and the reply repeats it. */
+  readonly id: number;
+  readonly request: Request;
+  readonly options: SubmitOptions;
 }
 
 /** One event for one node. Times are on the node's own clock. */
@@ -84,12 +73,7 @@ export type HostCall =
       /** The peers that have connected or reconnected since the last turn. */
       readonly connectedPeers: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
-      readonly requests: readonly {
-        /** The caller chooses the id, and the reply repeats it. */
-        readonly id: number;
-        readonly request: Request;
-        readonly options: SubmitOptions;
-      }[];
+      readonly requests: readonly QueuedRequest[];
     }
   /** Ends the process. The disk keeps everything, including unsynced writes. */
   | { readonly kind: 'crash' }
@@ -147,6 +131,9 @@ export interface NodeOutput {
     readonly afterMs: number;
   }[];
   readonly replies: readonly { readonly id: number; readonly reply: Reply; readonly afterMs: number }[];
+  readonly sentVotes: readonly SentVote[];
+  /** The number of messages that the Raft core produced. */
+  readonly messageCount: number;
 }
 
 export type HostResult =
@@ -158,9 +145,6 @@ export type HostResult =
       readonly diskMs: number;
       readonly events: readonly NodeEvent[];
       readonly observation: Observation;
-      readonly sentVotes: readonly SentVote[];
-      /** The number of messages that the Raft core produced. */
-      readonly messageCount: number;
     })
   /** `sentFrames` and `replies` hold what the node sent before it went down. */
   | (NodeOutput & {
@@ -168,8 +152,6 @@ export type HostResult =
       /** A human-readable reason. */
       readonly reason: string;
       readonly cause: DownCause;
-      readonly sentVotes: readonly SentVote[];
-      readonly messageCount: number;
     })
   /** The result of the calls `disk`, `damage`, `copy` and `swap`. */
   | { readonly kind: 'done'; readonly description: string }

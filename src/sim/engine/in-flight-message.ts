@@ -8,8 +8,6 @@ export interface InFlightMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly envelope: Envelope;
-  /** When the message was sent, or undefined if it has not been sent yet. */
-  readonly sentMs?: number | undefined;
   /** When the message arrives, or undefined if it has not been sent yet. */
   readonly atMs?: number | undefined;
 }
@@ -20,7 +18,6 @@ export interface Frame {
   readonly to: NodeId;
   bytes: Uint8Array;
   /** See {@link InFlightMessage}. */
-  readonly sentMs?: number;
   readonly atMs?: number;
 }
 
@@ -30,11 +27,11 @@ export interface Frame {
  */
 const envelopeCache: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
-export function decodeFrameMessages({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
+export function decodeFrameMessages({ from, to, bytes, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
   const envelopes = envelopeCache.get(bytes) ?? ENVELOPES_CODEC.decode(bytes);
   envelopeCache.set(bytes, envelopes);
-  return envelopes.map((envelope) => ({ from, to, envelope, sentMs, atMs }));
+  return envelopes.map((envelope) => ({ from, to, envelope, atMs }));
 }
 
 /** Removes the selected messages from their frames and returns them. */

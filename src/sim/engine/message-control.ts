@@ -1,6 +1,6 @@
 /**
- * Control over individual messages of a simulated cluster. Scripts, tests and the demo use it to drop, hold, duplicate, reorder
- * and deliver messages. A held message is taken out of the network and has no arrival time.
+ * Control over individual messages of a simulated cluster. Scripts, tests and the demo use it to drop, hold, copy and deliver
+ * messages. A held message is taken out of the network and has no arrival time.
  */
 
 export type MessageFilter<M> = (message: M) => boolean;
@@ -119,17 +119,6 @@ export class MessageControl<M> {
   deliver(messages: readonly M[]): void {
     this.drop(messages);
     this.#network.deliver(messages);
-  }
-
-  /** Adds copies of these messages to the end of the held messages. */
-  duplicate(messages: readonly M[]): void {
-    this.heldMessages = [...this.heldMessages, ...messages.map((message) => ({ ...message }))];
-  }
-
-  /** Reverses the order of messages, and moves them to the end of the held ones. */
-  reverse(messages: readonly M[]): void {
-    this.drop(messages);
-    this.heldMessages = [...this.heldMessages, ...messages.toReversed()];
   }
 }
 

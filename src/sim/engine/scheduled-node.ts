@@ -1,20 +1,13 @@
 /** The scheduler's state of each node: its clock, its input for the next turn (event loop iteration), and when that turn is due. */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import type { Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
 import { NodeClock } from '../../lib/node-clock.ts';
-import type { HostCall, NodeOutput, Observation } from './host.ts';
+import type { HostCall, NodeOutput, Observation, QueuedRequest } from './host.ts';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
-
-export interface QueuedRequest {
-  readonly id: number;
-  readonly request: Request;
-  readonly options: SubmitOptions;
-}
 
 /**
  * The input that a node reads at the beginning of a turn: the current time, its new connections and the frames from its peers.
@@ -38,7 +31,7 @@ export interface OutputBatch {
 }
 
 /** Groups the output of one call into batches, earliest first. */
-export function groupOutputBatches({ sentFrames, replies }: NodeOutput): readonly OutputBatch[] {
+export function groupOutputBatches({ sentFrames, replies }: Omit<OutputBatch, 'afterMs'>): readonly OutputBatch[] {
   const lastMs = Math.max(sentFrames.at(-1)?.afterMs ?? 0, replies.at(-1)?.afterMs ?? 0);
   if (lastMs === 0) return [{ afterMs: 0, sentFrames, replies }];
   const times = new Set([...sentFrames, ...replies].map(({ afterMs }) => afterMs));

@@ -20,19 +20,14 @@ import {
   type HostResult,
   type NodeHost,
   type SimNodeSettings,
+  type QueuedRequest,
 } from './host.ts';
 import type { MessageControl } from './message-control.ts';
 import { type LinkQuality, Network } from './network.ts';
 import { type InFlightMessage, encodeFrameMessages } from './in-flight-message.ts';
 import { type NodeTiming, TIMER_MS_MIN } from './node-timing.ts';
 import { RunHash, hashResult } from './run-hash.ts';
-import {
-  type OutputBatch,
-  type ScheduledNode,
-  ScheduledNodes,
-  type QueuedRequest,
-  groupOutputBatches,
-} from './scheduled-node.ts';
+import { type OutputBatch, type ScheduledNode, ScheduledNodes, groupOutputBatches } from './scheduled-node.ts';
 import type { SchedulerObserver } from './scheduler-observer.ts';
 import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
 import { type FrameInFlight, Transit } from './transit.ts';
@@ -229,7 +224,7 @@ export class Scheduler {
     assert(!node.isUp, `n${id} is already running`);
     node.bootId += 1;
     node.clock.restart(this.nowMs, node.random.fraction() * 1000);
-    this.#observer.onNodeStarted(id, node.bootId);
+    this.#observer.onNodeStarted?.(id, node.bootId);
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
       kind: 'start',
@@ -419,7 +414,7 @@ export class Scheduler {
     const node = this.node(to);
     this.#countEvent(2, pending.id);
     if (!node.isUp) return this.#reply(pending, CONNECTION_REFUSED);
-    this.#observer.onRequestSubmitted(pending.id, to, pending.request);
+    this.#observer.onRequestSubmitted?.(pending.id, to, pending.request);
     this.#trace?.(formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`));
     this.#pendingRequests.set(pending.id, pending);
     node.pendingRequestIds.add(pending.id);
@@ -493,7 +488,7 @@ export class Scheduler {
     if (afterMs > 0) this.#countEvent(5, node.id);
     for (const { to, bytes } of sentFrames) this.transit.send(node.id, to, bytes);
     for (const { id, reply } of replies) {
-      this.#observer.onReply(id, reply);
+      this.#observer.onReply?.(id, reply);
       node.pendingRequestIds.delete(id);
       const pending = this.#pendingRequests.get(id);
       this.#pendingRequests.delete(id);
@@ -520,7 +515,7 @@ export class Scheduler {
     for (const id of lostRequestIds) {
       const pending = this.#pendingRequests.get(id);
       this.#pendingRequests.delete(id);
-      this.#observer.onRequestLost(id);
+      this.#observer.onRequestLost?.(id);
       if (pending !== undefined) this.#reply(pending, 'lost');
     }
     this.#observer.onNodeDown(node.id, result, isMidTurn);

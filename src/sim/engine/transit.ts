@@ -74,9 +74,9 @@ export class Transit {
     if (bytes.length === 0) return;
     const { frameNumber, arrivals } = network.send(from, to, bytes, nowMs);
     for (const arrival of arrivals)
-      this.#queue.add({ kind: 'frame', from, to, frameNumber, sentMs: nowMs, ...arrival });
+      this.#queue.add({ kind: 'frame', from, to, frameNumber, ...arrival });
     if (arrivals.length > 0) return;
-    const lostFrame = { from, to, bytes, sentMs: nowMs, atMs: nowMs + LOST_FRAME_MS };
+    const lostFrame = { from, to, bytes, atMs: nowMs + LOST_FRAME_MS };
     this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lostFrame];
   }
 

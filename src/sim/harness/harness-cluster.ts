@@ -62,7 +62,6 @@ export class HarnessCluster {
         engine: 'memory',
         runNumber: 1,
         timeoutOrder: [],
-        mutantName: undefined,
         quiesceAfterMs: QUIESCE_AFTER_MS,
       },
       host,
@@ -77,9 +76,6 @@ export class HarnessCluster {
           this.clients.handleNodeDown(id);
           this.clients.setLeader(run.scheduler.leader);
         },
-        onRequestSubmitted: () => undefined,
-        onReply: () => undefined,
-        onRequestLost: () => undefined,
       },
       onResponse: (id, response) => this.clients.deliverResponse(id, response),
       logAction: () => undefined,

@@ -1,9 +1,8 @@
 /** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
 import type { VirtualAction } from '../time-travel/api.ts';
+import { BOOT_MS } from '../time-travel/virtual-node.ts';
 import type { SimulatedNode } from './api.ts';
 import type { FaultTarget } from './target.ts';
-
-const BOOT_MS = 50;
 
 /** The part of `HarnessCluster` that a node needs. */
 interface ClusterControls {

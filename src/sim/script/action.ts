@@ -3,12 +3,14 @@
  * executed. Key bindings, the prompt and scripts all use this table.
  */
 import type { ReadResult } from '../../client/api.ts';
+import { formatPartition } from '../../cluster/network-faults.ts';
 import type { MessageAction, TimeAction, InteractiveCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type PartitionGroups, LEADER, type Selector, formatSelector } from '../engine/selectors.ts';
+import { formatRequest } from '../time-travel/trace-clients.ts';
 import type { Condition } from './conditions.ts';
-import { type ClientRequest, formatRequest } from './client-request.ts';
+import type { ClientRequest } from './client-request.ts';
 import type { WatchFault } from '../../net/watch-faults.ts';
 import type { RequestFault, RequestFaults } from './request-faults.ts';
 import type { DemoWorkload } from './workload.ts';
@@ -188,7 +190,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     },
   },
   partition: {
-    format: ({ groups }) => `partition ${formatGroups(groups)}`,
+    format: ({ groups }) => formatPartition(groups),
     perform: ({ groups }, { cluster }) => cluster.partition(groups),
   },
   heal: { format: () => 'heal', perform: (_, { cluster }) => cluster.heal() },
@@ -342,11 +344,6 @@ function formatLinkAction({ from, to, faults }: Action<'link'>): string {
   if (blocked) return `cut ${link}`;
   if (loss > 0) return `lossy ${link} ${Math.round(100 * loss)}%`;
   return delayMs > 0 ? `slow ${link} ${delayMs}ms` : `heal ${link}`;
-}
-
-/** Formats groups as `n1 n2 | n3 n4 n5`. */
-function formatGroups(groups: PartitionGroups): string {
-  return groups.map((group) => group.map((id) => `n${id}`).join(' ')).join(' | ');
 }
 
 function formatChange(change: ClusterChange): string {

@@ -1,4 +1,5 @@
 /** The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of its context. */
+import { isUp } from '../../cluster/cluster-view.ts';
 import type { NodeView } from '../../cluster/view.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
@@ -302,8 +303,8 @@ function defineNodeCondition(
   predicate: (raft: RaftState, argument: number) => boolean,
 ): ConditionDefinition {
   const check: Check = ({ view }, id, argument) => {
-    const { state, status } = view.nodes.find((node) => node.id === id) ?? {};
-    if (status === undefined || (state !== 'running' && state !== 'frozen')) return `n${id} down`;
+    const { state = 'stopped', status } = view.nodes.find((node) => node.id === id) ?? {};
+    if (status === undefined || !isUp({ state })) return `n${id} down`;
     const { role, term, commit, config } = status.raft;
     if (predicate(status.raft, argument)) return undefined;
     return `n${id} ${role} in term ${term}, with commitIndex ${commit} and ${config.voters.length} voters`;
@@ -446,9 +447,7 @@ function createCondition(
 
 /** Lists the nodes that believe they are the leader, including frozen ones. */
 function listLeaders({ nodes }: ClusterViewWithTime): readonly number[] {
-  return nodes
-    .filter(({ state, status }) => ['running', 'frozen'].includes(state) && status?.raft.role === 'leader')
-    .map(({ id }) => id);
+  return nodes.filter((node) => isUp(node) && node.status?.raft.role === 'leader').map(({ id }) => id);
 }
 
 function listCandidates({ nodes }: ClusterViewWithTime): readonly { readonly id: number; readonly term: number }[] {

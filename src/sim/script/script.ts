@@ -6,6 +6,7 @@ import type { InteractiveCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../engine/selectors.ts';
+import { yieldToEventLoop } from '../time-travel/virtual-time.ts';
 import { type ActionResult, type Action, formatAction } from './action.ts';
 import { type CommandDefinition, parseCommand } from './commands.ts';
 import { Executor, classifyRequestError } from './executor.ts';
@@ -97,7 +98,8 @@ export async function waitForNextLine(action: Action, result: Promise<unknown>):
   // The next line depends on the result of these actions.
   const mustComplete = action.kind === 'runFor' || action.kind === 'expect' || action.kind === 'undo';
   try {
-    await (mustComplete ? result : Promise.race([result, waitForImmediate()]));
+    // An action that fails immediately has rejected its promise before the event loop continues.
+    await (mustComplete ? result : Promise.race([result, yieldToEventLoop()]));
   } catch (error) {
     if (!hasResponse(action)) throw error;
   }
@@ -126,9 +128,4 @@ export async function describeOutcome(result: Promise<ActionResult>): Promise<st
   } catch (error) {
     return `${classifyRequestError(error)}: ${getErrorMessage(error)}`;
   }
-}
-
-/** Resolves after the microtask queue has drained. By then, an action that fails immediately has rejected its promise. */
-function waitForImmediate(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

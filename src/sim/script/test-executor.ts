@@ -1,6 +1,7 @@
 /** Executes the commands of the test server. `reset` undoes their effects. */
 import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
+import { isUp } from '../../cluster/cluster-view.ts';
 import { compactHistory } from '../../cluster/shared-methods.ts';
 import { NEWEST_REVISION_QUERY, createDelete, createPut } from '../../kv/operation.ts';
 import { ignoreExpectedError, throwBadRequest } from '../../lib/errors.ts';
@@ -105,7 +106,7 @@ export class TestExecutor implements TestServerContext {
 
   /** Whether no node is running. `reset` may restart all nodes at once, but that is not a fault, so clients do not see it. */
   get isDown(): boolean {
-    return !this.#isResetting && this.#cluster.nodes.every(({ state }) => state !== 'running' && state !== 'frozen');
+    return !this.#isResetting && !this.#cluster.nodes.some(isUp);
   }
 
   /**

@@ -19,12 +19,18 @@ const LESSON_WORKLOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It is coprime to the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
 
+interface WorkloadOptions {
+  /** Returns the client for the next request. The caller closes it. */
+  readonly getClient: () => LogClient;
+  readonly clock: Clock;
+  readonly history: History;
+  /** Called for each acknowledged write. */
+  readonly onAcknowledged: () => void;
+}
+
 /** A workload that can be started and stopped any number of times. */
 export class DemoWorkload {
-  readonly #getClient: () => LogClient;
-  readonly #clock: Clock;
-  readonly #history: History;
-  readonly #onAcknowledged: () => void;
+  readonly #options: WorkloadOptions;
   #stopTimer: (() => void) | undefined;
   #rate = 0;
   #keys: readonly string[] = LOAD_KEYS;
@@ -32,20 +38,8 @@ export class DemoWorkload {
   /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
   readonly #sentWrites = new RewindableCounter();
 
-  /**
-   * @param options.getClient returns the client for the next request; the caller closes it
-   * @param options.onAcknowledged called for each acknowledged write
-   */
-  constructor(options: {
-    readonly getClient: () => LogClient;
-    readonly clock: Clock;
-    readonly history: History;
-    readonly onAcknowledged: () => void;
-  }) {
-    this.#getClient = options.getClient;
-    this.#clock = options.clock;
-    this.#history = options.history;
-    this.#onAcknowledged = options.onAcknowledged;
+  constructor(options: WorkloadOptions) {
+    this.#options = options;
   }
 
   /** The number of writes per second that the workload tries to send, or 0 while it is off. */
@@ -87,7 +81,7 @@ export class DemoWorkload {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
     // `keepsProcessAlive` is false: no caller waits for the workload, so its timer must not advance a stopped clock.
-    this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
+    this.#stopTimer = this.#options.clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 
   /** Resets the count of writes to what it was at `atMs`. */
@@ -99,15 +93,15 @@ export class DemoWorkload {
   async #write(): Promise<void> {
     if (this.#inFlightCount >= IN_FLIGHT_MAX) return;
     this.#inFlightCount += 1;
-    this.#sentWrites.add(this.#clock.nowMs());
+    this.#sentWrites.add(this.#options.clock.nowMs());
     const writeNumber = this.#sentWrites.count;
     const key = at(this.#keys, writeNumber % this.#keys.length);
     if (writeNumber % WRITES_PER_READ === 0) void this.#read(key);
     const write = { kind: 'set', key, value: String(writeNumber) } as const;
     try {
-      const send = (): Promise<{ readonly revision: number }> => this.#getClient().write(key, write.value);
-      await this.#history.record('load', write, send, ({ revision }) => ({ ...write, revision }));
-      this.#onAcknowledged();
+      const send = (): Promise<{ readonly revision: number }> => this.#options.getClient().write(key, write.value);
+      await this.#options.history.record('load', write, send, ({ revision }) => ({ ...write, revision }));
+      this.#options.onAcknowledged();
     } catch {
       // The history has recorded the outcome.
     } finally {
@@ -118,11 +112,11 @@ export class DemoWorkload {
   /** Reads a key only so that the history can check the result. */
   async #read(key: string): Promise<void> {
     const read = { kind: 'get', key } as const;
-    await this.#history
+    await this.#options.history
       .record(
         'load',
         read,
-        () => this.#getClient().read(key),
+        () => this.#options.getClient().read(key),
         (result) => ({ ...read, ...result }),
       )
       .catch(() => undefined);

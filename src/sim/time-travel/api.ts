@@ -80,15 +80,15 @@ export interface RunSetup {
    */
   readonly timeoutOrder: readonly number[];
   /** If set, the nodes follow the Raft paper (see `restoresCommit`), apart from these extensions. Default: as the real store. */
-  readonly extensions?: readonly Extension[];
+  readonly extensions?: readonly Extension[] | undefined;
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
-  readonly mutantName?: string;
+  readonly mutantName?: string | undefined;
   /** If set, a leader sends one entry per message, so that users can deliver entries one by one. */
-  readonly oneEntryPerAppend?: true;
+  readonly oneEntryPerAppend?: true | undefined;
   /** If set, a new leader appends no no-op entry, as in the figures of the paper. */
-  readonly omitsNoop?: true;
+  readonly omitsNoop?: true | undefined;
   /** Whether a leader serves reads under its lease. It requires all extensions. Default: false. */
-  readonly leaseReads?: boolean;
+  readonly leaseReads?: boolean | undefined;
 }
 
 export interface TimedCommand {

@@ -17,7 +17,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { StorageError, getErrorMessage } from '../../lib/errors.ts';
-import type { Directory, DiskImage } from '../engine/disk.ts';
+import { type Directory, type DiskImage, createDirectory } from '../engine/disk.ts';
 import {
   type DataChange,
   type DiskFile,
@@ -140,8 +140,4 @@ function loadEntries(path: string): Entries {
       entries.set(name, createFile(new Uint8Array(readFileSync(join(path, name)))));
   }
   return entries;
-}
-
-function createDirectory(entries: Entries): Directory {
-  return { kind: 'directory', cached: new Map(entries), durable: entries };
 }

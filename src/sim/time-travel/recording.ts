@@ -55,7 +55,7 @@ export interface RecordedAction {
 }
 
 const BOOT_MS_MAX = 60_000;
-const STEPS_MAX = 1_000_000_000;
+export const STEPS_MAX = 1_000_000_000;
 const HASH_CHARS = 16;
 /** The start of a run. */
 export const START_POSITION: Position = { step: 0, atMs: 0, actionCount: 0, hash: '' };

@@ -2,6 +2,8 @@
  * Adds the requests that nodes receive to a history, for the linearizability check. The requests come from external clients at
  * the client ports, or from a traced run.
  */
+import type { Request } from '../../net/protocol.ts';
+import type { ClientResponse } from '../engine/scheduler.ts';
 import type { Outcome, Step } from '../linearizability/history.ts';
 import type { ClientRequestListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
@@ -10,9 +12,6 @@ import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { getSingleKey } from '../../lib/key-range.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
-
-type Request = Parameters<ClientRequestListener>[0];
-type ClientResponse = Parameters<ReturnType<ClientRequestListener>>[0];
 
 /**
  * The number of session operations that are remembered in order to recognize retries. A small number is enough, because clients

@@ -4,7 +4,7 @@
  */
 import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
-import type { LinkQuality } from '../engine/network.ts';
+import { type LinkQuality, FAULTLESS_LINK } from '../engine/network.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { DEMO_MEMTABLE_BYTES } from '../../storage/lsm/table-format.ts';
@@ -15,13 +15,7 @@ import { type RunSetup, EXTENSIONS } from './api.ts';
 
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
-export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'isTraced'> {
-  /** The name of the mutant that the nodes run. This field and the next four are described in `RunSetup`. */
-  readonly mutantName: string | undefined;
-  readonly oneEntryPerAppend?: true | undefined;
-  readonly omitsNoop?: true | undefined;
-  readonly extensions?: RunSetup['extensions'];
-  readonly leaseReads?: boolean | undefined;
+export interface RunSettings extends Omit<RunSetup, 'nodes'> {
   readonly nodes: readonly number[];
   /** The ids of the initial voters. */
   readonly initialMembers: readonly number[];
@@ -40,17 +34,7 @@ export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'i
 export const ELECTION_MS = 250;
 
 /** A simulated link has a higher latency than the channel between the threads of a real cluster. */
-const HEALTHY_LINK_QUALITY: LinkQuality = {
-  latencyMsMin: 2,
-  jitterMs: 3,
-  tailChance: 0,
-  tailFactor: 1,
-  lossChance: 0,
-  duplicateChance: 0,
-  replayChance: 0,
-  reorderChance: 0,
-  framesMax: 100_000,
-};
+const HEALTHY_LINK_QUALITY: LinkQuality = { ...FAULTLESS_LINK, latencyMsMin: 2, jitterMs: 3 };
 const DEFAULT_TIMING: NodeTiming = {
   turnMs: 0.1,
   turnJitterMs: 0.1,
@@ -176,10 +160,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   };
 }
 
-type SelectableSettings = Pick<
-  RunSettings,
-  'seed' | 'timeoutOrder' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions' | 'leaseReads'
->;
+type SelectableSettings = Omit<RunSetup, 'nodes' | 'isTraced'>;
 
 /** Copies only those settings that a lesson or a recorded run may choose. */
 export function pickSelectableSettings(

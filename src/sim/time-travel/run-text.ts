@@ -8,7 +8,6 @@ import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { OxideError } from '../../lib/errors.ts';
 import {
-  type Codec,
   bool,
   createCodec,
   float,
@@ -19,17 +18,18 @@ import {
   struct,
   optional,
 } from '../../lib/codec/schema.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { shortText } from '../../net/watch-codec.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { type RunSetup, EXTENSIONS } from './api.ts';
-import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA } from './recording.ts';
+import { type Position, type RecordedAction, RECORDED_ACTIONS_SCHEMA, STEPS_MAX } from './recording.ts';
 
 export interface RecordedRun extends RunSetup {
   /** The version of the program that recorded the run. Another version may behave differently. */
   readonly version: string;
   readonly engine: EngineKind;
   /** The idle time after which nodes quiesce (stop sending heartbeats). By default they never do. */
-  readonly quiesceAfterMs?: number;
+  readonly quiesceAfterMs?: number | undefined;
   /** The user's actions, each with the position at which it was performed. */
   readonly actions: readonly RecordedAction[];
   /** The end of the run. */
@@ -46,12 +46,11 @@ const INFLATED_BYTES_MAX = 64 * 1024 * 1024;
 const ACTIONS_PER_HASH = 50;
 /** A run may last one day of virtual time. A longer one would take hours to replay. */
 const RUN_MS_MAX = 86_400_000;
-const STEPS_MAX = 1_000_000_000;
 const VERSION_PATTERN = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
 const INITIAL_MEMBERS_MAX = 9;
 const SEED_MAX = 0xffff_ffff;
 
-const RUN_CODEC: Codec<RecordedRun> = createCodec(
+const RUN_CODEC = createCodec(
   'run',
   struct({
     version: shortText,
@@ -80,7 +79,9 @@ export async function encodeRun(run: RecordedRun): Promise<string> {
     const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
     return { position: { ...position, hash }, action };
   });
-  const bytes = RUN_CODEC.encode({ ...run, actions: actionsWithFewerHashes });
+  const { version, seed, nodes, timeoutOrder, engine } = run;
+  const required = { version, seed, nodes, timeoutOrder, engine, position: run.position };
+  const bytes = RUN_CODEC.encode({ ...omitUndefined(run), ...required, actions: actionsWithFewerHashes });
   const body = await packBytes(bytes);
   const text = `okv${FORMAT_VERSION}.${body}.${computeChecksum(body)}`;
   if (text.length <= TEXT_CHARS_MAX) return text;

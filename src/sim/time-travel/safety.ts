@@ -2,7 +2,7 @@
  * Checks the five safety properties of Figure 3 of the Raft paper on each frame of a trace. The trace may come from any Raft
  * implementation.
  */
-import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } from './trace.ts';
+import type { Frame, LogEntry, SafetyProperty, ServerState, Violation } from './trace.ts';
 
 /** The checker remembers at most this many committed entries, applied entries and leaders. Older ones are no longer checked. */
 const TRACKED_ITEMS_MAX = 20_000;
@@ -15,16 +15,6 @@ interface ObservedEntry {
 }
 
 type Finding = Pick<Violation, 'property' | 'servers' | 'entry' | 'text'>;
-
-/** Returns the first violation of a property of Figure 3, or undefined if all five hold in every frame. */
-export function findViolation(trace: Trace): Violation | undefined {
-  const checker = new SafetyChecker();
-  for (const [frameIndex, frame] of trace.entries()) {
-    const [violation] = checker.check(frame, frameIndex);
-    if (violation !== undefined) return violation;
-  }
-  return undefined;
-}
 
 /** Checks a run frame by frame. A server whose state is the same object as in the previous frame is skipped. */
 export class SafetyChecker {

@@ -6,7 +6,6 @@
 import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { omitUndefined } from '../../lib/options.ts';
 import { VERSION } from '../../lib/version.ts';
 import type { MutantRegistry, NodeHost } from '../engine/host.ts';
 import type { RunSetup, TimeAction, TimeControl, TimedCommand, VirtualAction } from './api.ts';
@@ -177,16 +176,14 @@ export class TimeTravel implements TimeControl {
     this.#checkRunIsRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
-    const { seed, timeoutOrder, ...otherSettings } = pickSelectableSettings(run.settings);
     const { nodes, quiesceAfterMs } = run.settings;
     const position = pastViews.position ?? run.position;
     return await encodeRun({
       version: VERSION,
-      seed,
+      ...pickSelectableSettings(run.settings),
       nodes: nodes.length,
-      timeoutOrder,
       engine: identity.engine,
-      ...omitUndefined({ ...otherSettings, quiesceAfterMs }),
+      quiesceAfterMs,
       actions: run.listActionsBefore(position),
       position,
     });

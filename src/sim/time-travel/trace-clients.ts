@@ -33,7 +33,7 @@ export class ClientTracer {
     this.#pendingAttempts.set(id, { server, attempt });
     if (this.#pendingAttempts.size > PENDING_ATTEMPTS_MAX)
       this.#pendingAttempts.delete(this.#pendingAttempts.keys().next().value ?? id);
-    const text = `${describeRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
+    const text = `${formatRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
 
@@ -69,7 +69,7 @@ export class ClientTracer {
     const texts = lines.flatMap(({ operation: { action, outcome } }) =>
       action.kind === 'txn'
         ? []
-        : [`${describeRequest(action)} → ${outcome === 'ok' ? describeResponse(action) : 'no response'}`],
+        : [`${formatRequest(action)} → ${outcome === 'ok' ? describeResponse(action) : 'no response'}`],
     );
     return {
       requests,
@@ -78,7 +78,8 @@ export class ClientTracer {
   }
 }
 
-function describeRequest(step: Step): string {
+/** Formats a request as a command, such as `set x 1`. */
+export function formatRequest(step: Step): string {
   switch (step.kind) {
     case 'get':
       return `get ${step.key}`;

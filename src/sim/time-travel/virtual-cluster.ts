@@ -11,7 +11,6 @@ import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts'
 import type { Node } from '../../node/node.ts';
 import type { MutantRegistry, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
-import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type {
   AddNodeOptions,
@@ -67,13 +66,11 @@ const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
 export interface VirtualClusterOptions
   extends
     Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Pick<RunSetup, 'seed' | 'mutantName' | 'oneEntryPerAppend' | 'omitsNoop' | 'extensions' | 'leaseReads'> {
+    Omit<RunSetup, 'nodes' | 'timeoutOrder'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */
   readonly timeoutOrder?: readonly number[];
-  /** See {@link RunSetup}. This option also applies to the replay of a recorded run. */
-  readonly isTraced?: boolean | undefined;
   /**
    * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required if
    * `mutantName` is set.
@@ -167,7 +164,10 @@ export class VirtualCluster implements InteractiveCluster {
         runNumber: data.runNumber,
       },
       host: this.#host,
-      observer: this.#createObserver(),
+      observer: {
+        onTurnFinished: (id, result) => this.#handleTurn(id, result),
+        onNodeDown: (id, result) => this.#handleDown(id, result),
+      },
       onResponse: (id, response) => this.#clients.deliverResponse(id, response),
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
       beforeAction: (action) => this.#beforeAction(action),
@@ -230,17 +230,6 @@ export class VirtualCluster implements InteractiveCluster {
       },
       onChange: () => this.#publishView(),
     });
-  }
-
-  #createObserver(): SchedulerObserver {
-    return {
-      onNodeStarted: () => undefined,
-      onTurnFinished: (id, result) => this.#handleTurn(id, result),
-      onNodeDown: (id, result) => this.#handleDown(id, result),
-      onRequestSubmitted: () => undefined,
-      onReply: () => undefined,
-      onRequestLost: () => undefined,
-    };
   }
 
   #createHost(seed: number): InProcessHost {

@@ -9,7 +9,7 @@ import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualAction } from './api.ts';
 
 /** The virtual time that a node takes to start. */
-const BOOT_MS = 50;
+export const BOOT_MS = 50;
 
 export interface NodeContext {
   readonly run: VirtualRun;
@@ -73,7 +73,7 @@ export class VirtualNode implements ClusterNode {
     if (this.#state === 'starting') return this.#waitUntilRunning();
     if (this.#state !== 'crashed') this.#context.run.perform({ kind: 'crash', node: this.id });
     this.#log('restart');
-    return this.start(BOOT_MS);
+    return this.start();
   }
 
   /** Resolves when the node is running, `bootMs` of virtual time later. */

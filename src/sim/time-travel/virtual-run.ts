@@ -41,8 +41,9 @@ interface RunOptions {
 }
 
 export class VirtualRun {
+  /** New settings take effect at the next {@link replay}. */
+  settings: RunSettings;
   readonly #options: RunOptions;
-  #settings: RunSettings;
   #scheduler: Scheduler;
   /** When the last action was executed. */
   #lastActionMs = 0;
@@ -64,7 +65,7 @@ export class VirtualRun {
 
   constructor(options: RunOptions & { readonly host: NodeHost }) {
     this.#options = options;
-    this.#settings = options.settings;
+    this.settings = options.settings;
     this.#scheduler = this.#createScheduler(options.host);
     this.#networkFaults = this.#createNetworkFaults();
   }
@@ -81,15 +82,6 @@ export class VirtualRun {
   /** The trace recorder, or undefined if the run is not traced. */
   get recorder(): Pick<TraceRecorder, 'trace' | 'findViolation'> | undefined {
     return this.#replacedRecorder ?? this.#recorder;
-  }
-
-  get settings(): RunSettings {
-    return this.#settings;
-  }
-
-  /** New settings take effect at the next {@link replay}. */
-  set settings(settings: RunSettings) {
-    this.#settings = settings;
   }
 
   /** Whether {@link replay} is in progress. No other input is allowed meanwhile. */
@@ -192,7 +184,7 @@ export class VirtualRun {
 
   #recordAndExecute(action: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
-    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, action });
+    if (this.settings.isInstant !== true) this.#recording.add({ position: this.position, action });
     this.#lastActionMs = this.#scheduler.nowMs;
     this.#options.beforeAction(action);
     this.#execute(action);
@@ -238,9 +230,9 @@ export class VirtualRun {
 
   #createScheduler(host: NodeHost): Scheduler {
     const { observer } = this.#options;
-    const options = { ...buildSchedulerOptions(this.#settings), host };
+    const options = { ...buildSchedulerOptions(this.settings), host };
     this.#recorder = undefined;
-    if (this.#settings.isTraced !== true) return new Scheduler({ ...options, observer });
+    if (this.settings.isTraced !== true) return new Scheduler({ ...options, observer });
     assert(host instanceof InProcessHost, 'A traced run needs an in-process host');
     // The recorder runs first, so that the step is already in the trace when the observer notifies its listeners.
     const recordingObserver: SchedulerObserver = {
@@ -262,7 +254,7 @@ export class VirtualRun {
 
   #createNetworkFaults(): NetworkFaults {
     const network = new NetworkFaults(this.#options.logAction);
-    for (const id of this.#settings.nodes) network.add(id);
+    for (const id of this.settings.nodes) network.add(id);
     return network;
   }
 
@@ -355,7 +347,7 @@ export class VirtualRun {
     const { network } = this.#scheduler;
     if (blocked && !network.isCut(from, to)) network.cut(from, to);
     if (!blocked) network.restore(from, to);
-    network.setQuality(from, to, createLinkQuality(faults, this.#settings.isInstant));
+    network.setQuality(from, to, createLinkQuality(faults, this.settings.isInstant));
   }
 
   /** Finds the selected messages among those that are in flight or held. */

@@ -4,8 +4,8 @@ import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { buildDiagramContent } from '../../../src/demo/lessons/diagram-content.ts';
 import { layOutDiagram } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
-import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
+import { findViolation } from '../../sim/time-travel/find-violation.ts';
 
 test('every Raft rule that can be disabled has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);

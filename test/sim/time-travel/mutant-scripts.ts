@@ -1,7 +1,7 @@
 /** Runs scripts on real nodes with one Raft rule switched off. */
 import { expect } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { findViolation } from '../../../src/sim/time-travel/safety.ts';
+import { findViolation } from './find-violation.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
 
 export const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
