@@ -136,6 +136,9 @@ const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
 export const TEST_SERVER_COMMANDS: readonly CommandDefinition[] = [
   defineCommand('help', 'list these commands', { kind: 'help' }),
   defineCommand('reset', 'delete all keys and leases, and undo every fault and command', { kind: 'reset' }),
+  defineCommand('restart all', 'restart the crashed nodes, or the whole store if there are none', {
+    kind: 'restartAll',
+  }),
   defineWatchCommand('disconnect', 'end all watches with Unavailable; clients resume them'),
   defineWatchCommand('hold', 'hold back the events of all watches, including new watches'),
   defineWatchCommand('release', 'let held watches catch up, or fail if they are behind a compaction'),
@@ -171,7 +174,7 @@ export const TEST_SERVER_COMMANDS: readonly CommandDefinition[] = [
     description: 'the same, for requests with this key prefix',
     parse: parseDelay,
   },
-  ...COMMANDS.filter(({ syntax }) => syntax !== 'reset' && !DEMO_ONLY_COMMANDS.has(syntax)),
+  ...COMMANDS.filter(({ syntax }) => syntax !== 'reset' && syntax !== 'restart all' && !DEMO_ONLY_COMMANDS.has(syntax)),
 ];
 
 /** Error messages truncate words that are longer than this, because the input might not be a script at all. */
