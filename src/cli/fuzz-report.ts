@@ -1,11 +1,24 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
 import { LOSS_PATH, OUTAGE_PATH } from '../sim/fuzz/outage.ts';
 import type { ProfileName } from '../sim/fuzz/report.ts';
+import type { SeedRange } from '../sim/fuzz/seeds.ts';
 import type { ShrinkResult } from '../sim/fuzz/shrink.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 
 /** At most this many seeds are listed in a summary. */
 const LISTED_SEEDS_MAX = 12;
+
+export interface FuzzRun {
+  readonly profile: ProfileName;
+  readonly seeds: readonly SeedRange[];
+  /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
+  readonly mutantName: string | undefined;
+  /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
+  readonly omittedFaults: ReadonlySet<number>;
+  readonly threadCount: number;
+  /** Every Nth seed is run twice, to check that the simulation is deterministic. 0 disables this check. */
+  readonly rerunEvery: number;
+}
 
 export function formatProgress(totals: Totals, seedCount: number, elapsedMs: number): string {
   const fraction = totals.seeds / seedCount;
@@ -56,13 +69,7 @@ export function describeTotals(
 export function describeFailure(
   seedFailure: SeedFailure,
   shrinkResult: ShrinkResult | undefined,
-  fuzzRun: {
-    readonly profile: ProfileName;
-    /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
-    readonly mutantName: string | undefined;
-    /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
-    readonly omittedFaults: ReadonlySet<number>;
-  },
+  fuzzRun: FuzzRun,
 ): readonly string[] {
   const { seed, failure } = seedFailure;
   const { invariant, message, atMs, event, script } = shrinkResult?.failure ?? failure;

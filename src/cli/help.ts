@@ -1,4 +1,5 @@
 /** Builds the text of `--help` from the declarations of the commands. */
+import { VERSION } from '../lib/version.ts';
 import { formatUsage } from './args.ts';
 import type { CliCommand } from './command.ts';
 
@@ -15,11 +16,10 @@ export function formatCommandHelp(command: Omit<CliCommand, 'run'>, usage: strin
 }
 
 export function formatProgramHelp(
-  version: string,
   commands: readonly (readonly [name: string, summary: string, ...unknown[]])[],
 ): string {
   const lines = [
-    `Oxide-KV ${version}: a distributed key-value store based on Raft, with one thread for each node`,
+    `Oxide-KV ${VERSION}: a distributed key-value store based on Raft, with one thread for each node`,
     '',
     'Usage: oxide-kv COMMAND [options]',
     '',

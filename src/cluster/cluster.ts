@@ -56,7 +56,6 @@ import { toStartError } from './start-error.ts';
 import type { BaseWorkerConfig } from './worker-handle.ts';
 
 const VIEW_INTERVAL_MS = 100;
-const STOP_TIMEOUT_MS = 5000;
 const COMPACT_TIMEOUT_MS = 30_000;
 const DENO_UNSUPPORTED_MESSAGE =
   'Cluster.start() needs Node.js: in Deno, messages do not wake worker threads. Run `npx oxide-kv serve`, and connect() to it';
@@ -433,7 +432,7 @@ export class Cluster implements ClusterHandle {
     if (node === undefined) return;
     // The node is marked as removed first, so that it is not started again even if the process crashes now.
     this.#metadata?.markRemoved(id);
-    await node.stop(STOP_TIMEOUT_MS);
+    await node.stop();
     if (!keepData) rmSync(node.directory, { recursive: true, force: true });
     this.#nodes = this.#nodes.filter((each) => each !== node);
     for (const transport of this.#clients.values()) transport.remove(id);
@@ -511,8 +510,8 @@ export class Cluster implements ClusterHandle {
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
     // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the other nodes
     // still receive that entry.
-    await this.#nodes.find(({ id }) => id === leaderId)?.stop(STOP_TIMEOUT_MS);
-    await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
+    await this.#nodes.find(({ id }) => id === leaderId)?.stop();
+    await Promise.all(others.map((node) => node.stop()));
     this.#clientPorts?.close();
     clearInterval(this.#refreshTimer);
     this.#refresh();

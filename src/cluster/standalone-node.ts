@@ -4,8 +4,7 @@ import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
-import type { Certificates } from '../net/tls.ts';
-import type { ClusterOptions } from './api.ts';
+import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import type { WorkerReport } from './driver.ts';
 import { EventStream } from './event-stream.ts';
@@ -17,7 +16,11 @@ import { toStartError } from './start-error.ts';
 import type { BaseWorkerConfig } from './worker-handle.ts';
 
 /** The options of one node. The inherited `leaseReads` setting must be the same on all nodes. */
-export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions, 'engine'> {
+export interface StandaloneNodeOptions
+  extends
+    NodeSettings,
+    Pick<ClusterOptions, 'engine'>,
+    Pick<ClientPortOptions, 'connectionsPerAddress' | 'tls' | 'probes'> {
   readonly id: number;
   /** The `host:port` that is advertised to peers. */
   readonly addr: string;
@@ -43,14 +46,6 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
-  /** As in {@link ClientPortOptions}. */
-  readonly connectionsPerAddress?: number;
-  readonly tls?: Certificates;
-  /**
-   * A `host:port` that serves the health, readiness and metrics endpoints over plain HTTP. By default they are served only on the
-   * client port.
-   */
-  readonly probes?: string;
 }
 
 export interface StandaloneNode {
@@ -61,8 +56,6 @@ export interface StandaloneNode {
   /** Calls `listener` with every event since the start. Returns a function that unsubscribes. */
   onEvent(listener: (event: ClusterEvent) => void): () => void;
 }
-
-const STOP_TIMEOUT_MS = 5000;
 
 /** Starts one node. Rejects when it cannot start. */
 export async function startStandaloneNode(options: StandaloneNodeOptions): Promise<StandaloneNode> {
@@ -104,12 +97,12 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     if (warning !== undefined) events.add(0, { epochMs: startedMs, level: 1, kind: 'disk', text: warning });
     await node.start();
   } catch (error) {
-    await node.stop(STOP_TIMEOUT_MS);
+    await node.stop();
     throw toStartError(error);
   }
   return {
     async stop() {
-      await node.stop(STOP_TIMEOUT_MS);
+      await node.stop();
       events.end();
     },
     exited,

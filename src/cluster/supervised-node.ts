@@ -2,6 +2,7 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
+import { transfer } from 'comlink';
 import { OxideError, StorageError, getErrorMessage } from '../lib/errors.ts';
 import { NOTICE } from '../node/events.ts';
 import type { SocketPeer } from '../net/socket.ts';
@@ -17,6 +18,7 @@ import { HARDWARE_ACTION_TEXTS, NODE_ACTION_TEXTS, type NodeActionKind } from '.
 import type { EventDetail, EventLevel, Hardware, NodeState, NodeView } from './view.ts';
 import { WorkerHandle, type BaseWorkerConfig } from './worker-handle.ts';
 
+const STOP_TIMEOUT_MS = 5000;
 const RESTART_DELAY_MS_MIN = 200;
 const RESTART_DELAY_MS_MAX = 10_000;
 /**
@@ -266,23 +268,21 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /** Stops the node cleanly and permanently. */
-  async stop(timeoutMs: number): Promise<void> {
+  async stop(): Promise<void> {
     // Without the lock nothing can start the node again.
     const lock = this.#lock;
     this.#lock = undefined;
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
     await this.#pendingSelfRestart;
-    await this.#worker?.stop(timeoutMs);
+    await this.#worker?.stop(STOP_TIMEOUT_MS);
     lock?.release();
     this.#setState('stopped', '');
   }
 
   /** Connects the thread to a peer. If the thread dies meanwhile, it gets a new channel after its restart. */
   connect(peer: number, port: MessagePort): void {
-    this.#worker
-      ?.callWithPort(port, (control, transferredPort) => control.connect(peer, transferredPort))
-      .catch(() => undefined);
+    this.#worker?.call((control) => control.connect(peer, transfer(port, [port]))).catch(() => undefined);
   }
 
   /** Tells the thread which peers to dial. If the thread dies meanwhile, it is told again after its restart. */
@@ -291,9 +291,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   attachClient(port: MessagePort): void {
-    this.#worker
-      ?.callWithPort(port, (control, transferredPort) => control.attachClient(transferredPort))
-      .catch(() => undefined);
+    this.#worker?.call((control) => control.attachClient(transfer(port, [port]))).catch(() => undefined);
   }
 
   /**

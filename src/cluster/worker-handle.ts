@@ -152,13 +152,6 @@ export class WorkerHandle {
     });
   }
 
-  async callWithPort(
-    port: MessagePort,
-    run: (control: comlink.Remote<WorkerControl>, port: MessagePort) => Promise<void>,
-  ): Promise<void> {
-    await this.call((control) => run(control, comlink.transfer(port, [port])));
-  }
-
   /** Terminates the thread. Its memory and connections are lost, but its data on disk stays. */
   async terminate(reason: string): Promise<void> {
     if (this.#hasExited) return void (await this.exited);

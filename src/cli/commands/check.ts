@@ -2,6 +2,7 @@
 import { createReadStream } from 'node:fs';
 import { unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
+import type { ExplanationLine } from '../../sim/linearizability/explanation.ts';
 import {
   formatOperation,
   HISTORY_LIMITS,
@@ -13,7 +14,7 @@ import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/line
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
-import { formatTable } from '../../lib/units.ts';
+import { formatTable, formatCount } from '../../lib/units.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
@@ -108,8 +109,7 @@ function convertResultToJson(result: CheckResult, history: readonly Operation[])
 }
 
 function formatResult(result: CheckResult, history: readonly Operation[]): readonly string[] {
-  const noun = history.length === 1 ? 'operation' : 'operations';
-  const countText = `${history.length.toLocaleString('en')} ${noun}`;
+  const countText = formatCount(history.length, 'operation');
   switch (result.kind) {
     case 'linearizable':
       return [`Linearizable: ${countText}${formatOutcomes(history)}`];
@@ -150,10 +150,8 @@ function formatKeys(keys: readonly string[]): string {
   return `${keys.length === 1 ? 'key' : 'keys'} ${shownKeys.join(', ')}${omittedText}`;
 }
 
-type ExplanationLines = readonly { readonly operation: Operation; readonly text: string }[];
-
 /** Formats rows such as `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`. Times count from the start of the history. */
-function formatExplanation(lines: ExplanationLines, history: readonly Operation[]): readonly string[] {
+function formatExplanation(lines: readonly ExplanationLine[], history: readonly Operation[]): readonly string[] {
   let historyStart = history[0]?.start ?? 0n;
   for (const { start } of history) if (start < historyStart) historyStart = start;
   const formatTime = (time: bigint): string => `${(Number(time - historyStart) / 1e6).toFixed(3)} ms`;

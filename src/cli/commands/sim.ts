@@ -4,15 +4,15 @@ import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
-import { PROFILES, type ProfileName, type RunOptions } from '../../sim/fuzz/report.ts';
-import { SEEDS_MAX, type SeedRange, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
+import { PROFILES, type RunOptions } from '../../sim/fuzz/report.ts';
+import { SEEDS_MAX, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
 import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals } from '../../sim/fuzz/totals.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
-import { describeFailure, describeTotals, convertTotalsToJson, formatProgress } from '../fuzz-report.ts';
+import { describeFailure, describeTotals, convertTotalsToJson, formatProgress, type FuzzRun } from '../fuzz-report.ts';
 import { appendFileSync } from 'node:fs';
 
 /** The maximum number of runs that are spent on shrinking a failure. */
@@ -32,18 +32,6 @@ const SEEDS_PER_BATCH = {
   'paper-core': 50,
   paper: 5,
 } as const;
-
-interface FuzzRun {
-  readonly profile: ProfileName;
-  readonly seeds: readonly SeedRange[];
-  /** The name of the mutant (a variant of the code with one safety rule disabled) that `--broken` selects, if any. */
-  readonly mutantName: string | undefined;
-  /** The numbers of the faults that `--omit` removes from the run's fault schedule. */
-  readonly omittedFaults: ReadonlySet<number>;
-  readonly threadCount: number;
-  /** Every Nth seed is run twice, to check that the simulation is deterministic. 0 disables this check. */
-  readonly rerunEvery: number;
-}
 
 /** Exits with 0 if all invariants held, and with 1 if a violation was found. */
 export const command: CliCommand = {

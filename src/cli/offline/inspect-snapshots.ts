@@ -18,6 +18,11 @@ const NEWLINE = 0x0a;
 /** This is about as much as {@link SnapshotFile.verify} reads in one step. */
 const VERIFY_STEP_BYTES = 1_048_576;
 
+export interface ReadOptions {
+  readonly verify: boolean;
+  readonly findings: Findings;
+}
+
 /** The reports on the snapshots, and the cluster configuration in the newest snapshot. */
 export interface SnapshotContents {
   readonly reports: readonly SnapshotReport[];
@@ -30,13 +35,16 @@ export interface SnapshotContents {
 export function* inspectSnapshots(
   fs: FileSystem,
   directory: string,
-  options: { readonly verify: boolean; readonly findings: Findings },
+  options: ReadOptions,
 ): Generator<ReadProgress, SnapshotContents> {
   const { verify, findings } = options;
   const reports: SnapshotReport[] = [];
   const leftovers: string[] = [];
   let config: Config | undefined;
-  for (const name of listSnapshotNames(fs, `${directory}/snapshots`, findings)) {
+  // The directory may be missing: the first start may have been interrupted before it was created.
+  const root = `${directory}/snapshots`;
+  const names = fs.exists(root) ? findings.tryRead('snapshots', () => fs.list(root)) : [];
+  for (const name of names ?? []) {
     const file = `snapshots/${name}`;
     const index = Number(/^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1]);
     if (name.startsWith('.')) continue;
@@ -55,12 +63,6 @@ export function* inspectSnapshots(
   return { reports, config, leftovers };
 }
 
-/** The directory may be missing: the first start may have been interrupted before it was created. */
-function listSnapshotNames(fs: FileSystem, directory: string, findings: Findings): readonly string[] {
-  if (!fs.exists(directory)) return [];
-  return findings.tryRead('snapshots', () => fs.list(directory)) ?? [];
-}
-
 /**
  * Reads a file in the format of snapshot-file.ts. If the file cannot be read at all, adds a finding and returns undefined.
  *
@@ -69,12 +71,7 @@ function listSnapshotNames(fs: FileSystem, directory: string, findings: Findings
 export function* inspectSnapshot(
   fs: FileSystem,
   path: string,
-  options: {
-    readonly name: string;
-    readonly index?: number;
-    readonly verify: boolean;
-    readonly findings: Findings;
-  },
+  options: ReadOptions & { readonly name: string; readonly index?: number },
 ): Generator<ReadProgress, { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined> {
   const { name, index, verify, findings } = options;
   const file = findings.tryRead(name, () => fs.open(path, 'read'));
@@ -117,7 +114,7 @@ function checkVersions(snapshot: SnapshotFile): void {
 function readSummary(
   file: File,
   name: string,
-  options: { readonly verify: boolean; readonly findings: Findings },
+  options: ReadOptions,
 ): { readonly report: SnapshotReport; readonly meta: SnapshotFields } | undefined {
   const bytes = file.size();
   const head = parseLineFields(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');

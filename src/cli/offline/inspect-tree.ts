@@ -13,7 +13,7 @@ import { Table } from '../../storage/lsm/table.ts';
 import type { TreeState } from '../../storage/lsm/tree-state.ts';
 import { OverlayFileSystem } from '../../storage/overlay.ts';
 import type { Findings } from './findings.ts';
-import { inspectSnapshot } from './inspect-snapshots.ts';
+import { inspectSnapshot, type ReadOptions } from './inspect-snapshots.ts';
 import type { LevelReport, ReadProgress, SnapshotReport, TreeReport } from './report.ts';
 
 /** The report on the LSM tree, and the cluster configuration in the tree's checkpoint. */
@@ -24,16 +24,11 @@ export interface TreeContents {
   readonly leftovers: readonly string[];
 }
 
-interface InspectTreeOptions {
-  readonly verify: boolean;
-  readonly findings: Findings;
-}
-
 /** Reads the tree in `directory`/lsm. Returns undefined if there is no tree, or if its manifest cannot be read. */
 export function* inspectTree(
   fs: FileSystem,
   directory: string,
-  options: InspectTreeOptions,
+  options: ReadOptions,
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
@@ -59,7 +54,7 @@ function* inspectTableFile(
   fs: FileSystem,
   root: string,
   meta: TableMeta,
-  { verify, findings }: InspectTreeOptions,
+  { verify, findings }: ReadOptions,
 ): Generator<ReadProgress, void> {
   const path = getTablePath(root, meta.fileNumber);
   const name = `lsm${path.slice(root.length)}`;
@@ -95,7 +90,7 @@ function* inspectCheckpoint(
   fs: FileSystem,
   root: string,
   { checkpoint }: TreeState,
-  { verify, findings }: InspectTreeOptions,
+  { verify, findings }: ReadOptions,
 ): Generator<ReadProgress, { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }> {
   if (checkpoint === undefined) return { checkpoint: undefined, config: undefined };
   const path = getStatePath(root, checkpoint.fileNumber);

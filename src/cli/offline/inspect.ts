@@ -14,8 +14,8 @@ import { readCorruptionAlarm } from '../../node/corruption-alarm.ts';
 import { readRecordedDamage } from '../../node/state-loss.ts';
 import { Findings } from './findings.ts';
 import { type LogContents, inspectLog } from './inspect-log.ts';
-import { type SnapshotContents, inspectSnapshots } from './inspect-snapshots.ts';
-import { type TreeContents, inspectTree } from './inspect-tree.ts';
+import { inspectSnapshots } from './inspect-snapshots.ts';
+import { inspectTree } from './inspect-tree.ts';
 import type { MembersReport, NodeReport, ReadProgress } from './report.ts';
 
 interface InspectOptions {
@@ -75,7 +75,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
-  checkNoGap(log, getCheckpointIndex(tree, snapshots), findings);
+  const checkpointIndex = tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
+  checkNoGap(log, checkpointIndex, findings);
   const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {
     path,
@@ -83,7 +84,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     identity,
     engine: identity?.engine,
     initialMembers: peers?.initialMembers,
-    members: findMembers(log, getCheckpointConfig(tree, snapshots)),
+    members: findMembers(log, tree?.config ?? snapshots.config, checkpointIndex),
     log: log.report,
     snapshots: snapshots.reports,
     tree: tree?.report,
@@ -93,18 +94,6 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     verified: verify,
     findings: findings.list,
   };
-}
-
-function getCheckpointIndex(tree: TreeContents | undefined, snapshots: SnapshotContents): number {
-  return tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
-}
-
-function getCheckpointConfig(
-  tree: TreeContents | undefined,
-  snapshots: SnapshotContents,
-): { readonly index: number; readonly config: Config } | undefined {
-  const config = tree?.config ?? snapshots.config;
-  return config === undefined ? undefined : { index: getCheckpointIndex(tree, snapshots), config };
 }
 
 /** Checks that there is no gap between the checkpoint and the log, which would keep the node from starting. */
@@ -118,13 +107,14 @@ function checkNoGap(log: LogContents, checkpointIndex: number, findings: Finding
 /** Returns the last configuration in the log, or that of the checkpoint if the log has no newer one. */
 function findMembers(
   log: LogContents,
-  checkpoint: { readonly index: number; readonly config: Config } | undefined,
+  checkpointConfig: Config | undefined,
+  checkpointIndex: number,
 ): MembersReport | undefined {
   const entry = log.replay.entries.findLast(({ kind }) => kind === 'config');
   const config = entry === undefined ? undefined : decodeConfig(entry.payload);
-  if (entry !== undefined && config !== undefined && entry.index > (checkpoint?.index ?? 0))
+  if (entry !== undefined && config !== undefined && (checkpointConfig === undefined || entry.index > checkpointIndex))
     return { index: entry.index, text: describeConfig(config) };
-  return checkpoint === undefined ? undefined : { index: checkpoint.index, text: describeConfig(checkpoint.config) };
+  return checkpointConfig && { index: checkpointIndex, text: describeConfig(checkpointConfig) };
 }
 
 /**

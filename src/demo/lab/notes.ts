@@ -7,10 +7,10 @@ import { RULES } from './figure2.ts';
 import { IsolatedNode } from './isolated-node.ts';
 import type { Note, StudentProgram } from './protocol.ts';
 
-/** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */
-function createVoteRequest(program: StudentProgram, id: number, term: number): string | undefined {
+/** Returns the RequestVote that a new node sends to n1 when it campaigns in term 1. */
+function createVoteRequest(program: StudentProgram, id: number): string | undefined {
   const node = new IsolatedNode(program, id);
-  return node.awaitCandidacy(term) ? node.takeMessage(1) : undefined;
+  return node.awaitCandidacy(1) ? node.takeMessage(1) : undefined;
 }
 
 /** Creates node `id`, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
@@ -51,14 +51,14 @@ function isElectionPostponed(
 }
 
 function keepsTimerOnGrantedVote(program: StudentProgram): boolean {
-  const request = createVoteRequest(program, 2, 1);
+  const request = createVoteRequest(program, 2);
   const grantVote = (node: IsolatedNode): boolean =>
     node.receive(2, request) !== undefined && node.state?.votedFor === 2;
   return isElectionPostponed(() => new IsolatedNode(program, 1), grantVote) === false;
 }
 
 function resetsTimerOnRejectedVote(program: StudentProgram): boolean {
-  const [firstRequest, secondRequest] = [createVoteRequest(program, 2, 1), createVoteRequest(program, 3, 1)];
+  const [firstRequest, secondRequest] = [createVoteRequest(program, 2), createVoteRequest(program, 3)];
   const prepare = (): IsolatedNode => {
     const node = new IsolatedNode(program, 1);
     node.receive(2, firstRequest);

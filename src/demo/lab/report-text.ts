@@ -1,4 +1,5 @@
 /** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
+import { parseJson } from '../../lib/validate.ts';
 import { clip, makePrintable, measureWidth } from '../tui/text.ts';
 import type { Entry, SentMessage } from './protocol.ts';
 import { formatEntry } from './safety.ts';
@@ -63,12 +64,9 @@ function formatList(items: readonly string[]): string {
 
 /** Formats a message as its type followed by its other fields, such as `RequestVoteReply term=1 voteGranted=true`. */
 export function formatMessage({ type, json }: SentMessage): string {
-  let message: unknown;
-  try {
-    message = JSON.parse(json);
-  } catch {
-    message = json; // A long message may have been cut short.
-  }
+  // A long message may have been cut short.
+  const parsed = parseJson(json);
+  const message = parsed === undefined ? json : parsed;
   const fields = typeof message === 'object' && message !== null ? message : { value: message };
   const otherFields = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== type));
   return clip(`${type} ${formatFields(otherFields, 0)}`.trim(), MESSAGE_COLUMNS_MAX);

@@ -1,5 +1,6 @@
 /** Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found. */
 import { at } from '../../lib/assert.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
 import { diagnose } from './diagnose.ts';
@@ -101,15 +102,7 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
     })),
     steps: simulation.steps.map((step) => {
       const { node, input, state, applied, printed, atMs } = step;
-      return {
-        node,
-        input,
-        state,
-        sent: listSentMessages(step),
-        applied,
-        printed,
-        ...(atMs === undefined ? {} : { atMs }),
-      };
+      return { node, input, state, sent: listSentMessages(step), applied, printed, ...omitUndefined({ atMs }) };
     }),
     end: simulation.nodes.map(({ id, state, timers, clockMs }) => ({
       node: id,

@@ -1,7 +1,7 @@
 /** Prints events as lines, for pipes, scripts and terminals that cannot position the cursor. */
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../../cluster/event-stream.ts';
-import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
+import { formatEvent, type ClusterEvent } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
 import { adaptRemedy } from './event-text.ts';
 
@@ -21,20 +21,18 @@ interface PlainOptions {
   /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly out: LineOutput;
-  /** The verbosity. Events with a higher level are left out. The default is 1 for text and 3 for JSON. */
-  readonly level?: EventLevel;
 }
 
 /**
- * Writes a line for every event from now on.
+ * Writes a line for every event from now on. Text has only the important events (levels 0 and 1), and JSON has all.
  * @returns a function that stops the output
  */
 export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
-  const level = options.level ?? (json ? 3 : 1);
+  const levelMax = json ? 3 : 1;
   const printLine = createLinePrinter(out, json);
   return cluster.onEvent((event) => {
-    if (event.level > level || !shouldPrintEvent(event)) return;
+    if (event.level > levelMax || !shouldPrintEvent(event)) return;
     printLine(json ? formatJsonLine(event) : formatPlainLine(event));
   });
 }

@@ -27,8 +27,8 @@ export type StepProgress = { readonly pages: readonly string[] } | Prompt;
 /** A step that starts from a healthy cluster. */
 interface ExperimentStep {
   readonly title: string;
-  /** Returns a prompt about a precondition of the step that is not met, or undefined if the cluster is ready. */
-  readonly checkPreconditions: (input: TourInput) => Prompt | undefined;
+  /** Returns a prompt about a precondition that is not met, or undefined if the cluster is ready. By default it must be healthy. */
+  readonly checkPreconditions?: (input: TourInput) => Prompt | undefined;
   /** Returns what the step shows once the cluster is ready, which is usually a prompt for the user's action. */
   readonly introduce: (input: TourInput) => StepProgress;
   /**
@@ -57,33 +57,28 @@ const CLOCK_SLACK_MS = 50;
 export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
   {
     title: 'The leader',
-    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: explainLeader,
     checkEffect: () => undefined,
   },
   {
     title: 'Write a key',
-    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: promptToWrite,
     checkEffect: checkWrite,
   },
   {
     title: 'Crash the leader',
-    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: promptToCrashLeader,
     checkEffect: checkElection,
   },
   { title: 'Restart a node', checkRepair: checkRestart },
   {
     title: 'Partition the network',
-    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: promptToPartition,
     checkEffect: checkPartition,
   },
   { title: 'Heal the network', checkRepair: checkHeal },
   {
     title: 'Read at an isolated leader',
-    checkPreconditions: findUnhealthyClusterPrompt,
     introduce: ({ view: { leader } }) => createNodePrompt('Isolate the leader.', `isolate n${leader}`, leader, 'x'),
     checkEffect: checkIsolatedRead,
   },

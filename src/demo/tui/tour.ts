@@ -4,7 +4,7 @@
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
-import type { Prompt } from './tour-prompts.ts';
+import { type Prompt, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';
 
 /** One page of the tour. A page without a command is either an explanation, or says what the tour is waiting for. */
@@ -92,7 +92,7 @@ export class Tour {
       if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }
-    const preconditionPrompt = step.checkPreconditions(input);
+    const preconditionPrompt = (step.checkPreconditions ?? findUnhealthyClusterPrompt)(input);
     this.#viewBeforeAction = preconditionPrompt === undefined ? view : undefined;
     return preconditionPrompt ?? step.introduce(input);
   }

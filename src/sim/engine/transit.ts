@@ -73,8 +73,7 @@ export class Transit {
     const bytes = this.messages.isPassThrough ? originalBytes : this.#filterFrame(from, to, originalBytes);
     if (bytes.length === 0) return;
     const { frameNumber, arrivals } = network.send(from, to, bytes, nowMs);
-    for (const arrival of arrivals)
-      this.#queue.add({ kind: 'frame', from, to, frameNumber, ...arrival });
+    for (const arrival of arrivals) this.#queue.add({ kind: 'frame', from, to, frameNumber, ...arrival });
     if (arrivals.length > 0) return;
     const lostFrame = { from, to, bytes, atMs: nowMs + LOST_FRAME_MS };
     this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lostFrame];
