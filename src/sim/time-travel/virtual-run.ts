@@ -318,19 +318,21 @@ export class VirtualRun {
         );
       case 'command':
         return;
-      case 'request': {
-        const { id, request, forward, retryInNodeSession = false } = action;
-        this.#lastRequestId = Math.max(this.#lastRequestId, id);
-        const onResponse = (response: ClientResponse): void => {
-          this.#recorder?.recordResponse(id, response);
-          this.#options.onResponse(id, response);
-        };
-        scheduler.submit(action.node, request, onResponse, { forward, retryInNodeSession });
-        return;
-      }
+      case 'request':
+        return this.#submitRequest(action);
       default:
         return unreachable(action);
     }
+  }
+
+  #submitRequest(action: Extract<VirtualAction, { readonly kind: 'request' }>): void {
+    const { id, node, request, forward, retryInNodeSession = false } = action;
+    this.#lastRequestId = Math.max(this.#lastRequestId, id);
+    const onResponse = (response: ClientResponse): void => {
+      this.#recorder?.recordResponse(id, response);
+      this.#options.onResponse(id, response);
+    };
+    this.#scheduler.submit(node, request, onResponse, { forward, retryInNodeSession });
   }
 
   /** Applies the user's faults to the scheduler's network. */
