@@ -41,15 +41,7 @@ import { findLeader, findMostCommittedStatus, buildClusterView } from './cluster
 import { ClientPorts } from './ports.ts';
 import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
-import {
-  ADD_NODE_VALIDATORS,
-  CLIENT_VALIDATORS,
-  REMOVE_NODE_VALIDATORS,
-  TIMEOUT_VALIDATORS,
-  checkClusterOptions,
-  createUnknownNodeError,
-  createNodeSettings,
-} from './options.ts';
+import { CLIENT_VALIDATORS, checkClusterOptions, createUnknownNodeError, createNodeSettings } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { toStartError } from './start-error.ts';
@@ -169,27 +161,23 @@ export class Cluster implements ClusterHandle {
   }
 
   async addNode(options: AddNodeOptions = {}): Promise<ClusterNode> {
-    return this.node(await this.#membership.add(checkOptions('addNode()', options, ADD_NODE_VALIDATORS)));
+    return this.node(await this.#membership.add(options));
   }
 
   async removeNode(id: number, options: RemoveNodeOptions = {}): Promise<void> {
-    const checkedOptions = checkOptions('removeNode()', options, REMOVE_NODE_VALIDATORS);
-    await this.#membership.remove(this.node(id).id, checkedOptions);
+    await this.#membership.remove(this.node(id).id, options);
   }
 
   async replaceNode(id: number, options: RemoveNodeOptions = {}): Promise<ClusterNode> {
-    const checkedOptions = checkOptions('replaceNode()', options, REMOVE_NODE_VALIDATORS);
-    return this.node(await this.#membership.replace(this.node(id).id, checkedOptions));
+    return this.node(await this.#membership.replace(this.node(id).id, options));
   }
 
   async promoteNode(id: number, options: MemberChangeOptions = {}): Promise<void> {
-    const checkedOptions = checkOptions('promoteNode()', options, TIMEOUT_VALIDATORS);
-    await this.#membership.promote(this.node(id).id, checkedOptions);
+    await this.#membership.promote(this.node(id).id, options);
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    const checkedOptions = checkOptions('transferLeader()', options, TIMEOUT_VALIDATORS);
-    return this.node(await this.#membership.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions));
+    return this.node(await this.#membership.transferLeader(to === undefined ? 0 : this.node(to).id, options));
   }
 
   partition(groups: readonly (readonly number[])[]): void {

@@ -5,10 +5,12 @@
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
+import { checkOptions } from '../lib/options.ts';
 import type { NodeStatus } from '../net/protocol.ts';
 import type { MemberChange, MemberRole } from '../raft/membership.ts';
 import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOptions } from './api.ts';
 import type { LogAction } from './network-faults.ts';
+import { ADD_NODE_VALIDATORS, REMOVE_NODE_VALIDATORS, TIMEOUT_VALIDATORS } from './options.ts';
 
 const TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
@@ -43,7 +45,8 @@ export class MembershipManager {
     this.#host = host;
   }
 
-  add({ learner = false, timeoutMs }: AddNodeOptions = {}): Promise<number> {
+  add(options: AddNodeOptions = {}): Promise<number> {
+    const { learner = false, timeoutMs } = checkOptions('addNode()', options, ADD_NODE_VALIDATORS);
     return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#startNode();
       const kind = learner ? 'addLearner' : 'add';
@@ -59,7 +62,8 @@ export class MembershipManager {
     });
   }
 
-  remove(id: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<void> {
+  remove(id: number, options: RemoveNodeOptions = {}): Promise<void> {
+    const { keepData = true, timeoutMs } = checkOptions('removeNode()', options, REMOVE_NODE_VALIDATORS);
     return this.#enqueue(timeoutMs, async (change) => {
       this.#host.logAction(id, { kind: 'remove' }, 'is being removed from the cluster');
       await change.transferLeaderAwayFrom(id);
@@ -69,7 +73,8 @@ export class MembershipManager {
   }
 
   /** Implements `ClusterHandle.replaceNode`, and returns the id of the new node. */
-  replace(oldId: number, { keepData = true, timeoutMs }: RemoveNodeOptions = {}): Promise<number> {
+  replace(oldId: number, options: RemoveNodeOptions = {}): Promise<number> {
+    const { keepData = true, timeoutMs } = checkOptions('replaceNode()', options, REMOVE_NODE_VALIDATORS);
     return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#startNode();
       this.#host.logAction(id, { kind: 'replace', old: oldId }, `will replace n${oldId}`);
@@ -94,14 +99,16 @@ export class MembershipManager {
     });
   }
 
-  promote(id: number, { timeoutMs }: MemberChangeOptions = {}): Promise<void> {
+  promote(id: number, options: MemberChangeOptions = {}): Promise<void> {
+    const { timeoutMs } = checkOptions('promoteNode()', options, TIMEOUT_VALIDATORS);
     return this.#enqueue(timeoutMs, (change) =>
       change.commit([{ kind: 'promote', node: id }], (status) => findMemberRole(status, id) === 'voter'),
     );
   }
 
   /** Implements `ClusterHandle.transferLeader`, and returns the id of the new leader. */
-  transferLeader(to: number, { timeoutMs }: MemberChangeOptions = {}): Promise<number> {
+  transferLeader(to: number, options: MemberChangeOptions = {}): Promise<number> {
+    const { timeoutMs } = checkOptions('transferLeader()', options, TIMEOUT_VALIDATORS);
     return this.#enqueue(timeoutMs, (change) => change.transferLeader(to));
   }
 

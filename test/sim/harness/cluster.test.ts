@@ -72,3 +72,11 @@ test('a write finds a new leader if the old one fails while the cluster is idle 
   await client.set('a', '3');
   expect(await client.getText('a')).toBe('3');
 });
+
+test('a simulated cluster rejects an unknown option of a membership change, and changes nothing', async () => {
+  const cluster = await startCluster();
+  const options = JSON.parse('{"lerner":true}');
+  await expect(cluster.addNode(options)).rejects.toMatchObject({ code: 'bad_request' });
+  await expect(cluster.removeNode(1, options)).rejects.toMatchObject({ code: 'bad_request' });
+  expect(cluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
+});
