@@ -469,7 +469,7 @@ describe('SocketTransport', () => {
   test.each([
     [
       'an incompatible version',
-      encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '7 2 5 0.9.0' }),
+      encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': `${PROTOCOL_VERSION + 1} 2 5 0.9.0` }),
       /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
     ],
     ['another node', encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
