@@ -8,8 +8,9 @@ import { OxideError } from '../lib/errors.ts';
 import { encodeFields } from './http2/hpack.ts';
 import type { HeaderField } from './http2/frames.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { MessageSplitter, createTrailers, encodeRequestHeaders } from './grpc-frames.ts';
-import { Http2Connection, type Http2Stream, type StreamListener } from './http2/connection.ts';
+import { MessageSplitter, createTrailers, encodeRequestHeaders, OK_TRAILERS, RESPONSE_FIELDS } from './grpc-frames.ts';
+import { Http2Connection } from './http2/connection.ts';
+import { IGNORE_STREAM, type Http2Stream, type StreamListener } from './http2/stream.ts';
 import { decodeBatch, encodeBatch } from './peer-messages.ts';
 import type { Envelope } from './protocol.ts';
 
@@ -30,19 +31,11 @@ const IDLE_CHECKS_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Stream';
 const HANDSHAKE_HEADER = 'oxide-kv-peer';
-const CONTENT_TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
-const RESPONSE_HEADERS: readonly HeaderField[] = [{ name: ':status', value: '200' }, CONTENT_TYPE];
-const OK_TRAILERS = encodeFields(createTrailers(0));
 /** The response to a caller that is not a node. Status 3 is `INVALID_ARGUMENT`. */
 const NOT_A_NODE_RESPONSE = encodeFields([
-  ...RESPONSE_HEADERS,
+  ...RESPONSE_FIELDS,
   ...createTrailers(3, `This port accepts cluster nodes only: the header ${HANDSHAKE_HEADER} is missing`),
 ]);
-const NOOP_LISTENER: StreamListener = {
-  onData: () => undefined,
-  onEnd: () => undefined,
-  onClose: () => undefined,
-};
 
 /** The handshake header, with which a node identifies itself before it sends any message. */
 export interface Handshake {
@@ -96,7 +89,7 @@ export class PeerCall {
   /** Sends this node's handshake header. A client sends it in the request, and a server in the response. */
   sendHandshake({ protocolVersion, id, runId, version }: Handshake): void {
     const handshake = { name: HANDSHAKE_HEADER, value: `${protocolVersion} ${id} ${runId} ${version}` };
-    if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_HEADERS, handshake]));
+    if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_FIELDS, handshake]));
     else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#streamListener);
     this.#http2.flush();
   }
@@ -157,7 +150,7 @@ export class PeerCall {
     if (peer === undefined) {
       stream.end(NOT_A_NODE_RESPONSE);
       this.end();
-      return NOOP_LISTENER;
+      return IGNORE_STREAM;
     }
     this.#stream = stream;
     this.#handleHandshake(peer);

@@ -2,6 +2,7 @@
  * Rejects a client that sends plain text to a TLS port. Such a client is not authenticated, so it gets one fixed reply in its own
  * protocol and never reaches the code that serves requests.
  */
+import { RESPONSE_FIELDS } from '../net/grpc-frames.ts';
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
 import { Flag, FrameType, Http2Code, Http2Error, unwrapPayload } from '../net/http2/frames.ts';
 import { createRejectionTrailers } from '../net/client-stream.ts';
@@ -20,11 +21,7 @@ const TEXT_REPLIES = {
   http1: `HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nContent-Length: ${BODY.length}\r\nConnection: close\r\n\r\n${BODY}`,
 };
 const HTTP2_REPLY = encodeFields([{ name: ':status', value: '400' }]);
-const GRPC_REPLY = encodeFields([
-  { name: ':status', value: '200' },
-  { name: 'content-type', value: 'application/grpc' },
-  ...createRejectionTrailers(REJECTION),
-]);
+const GRPC_REPLY = encodeFields([...RESPONSE_FIELDS, ...createRejectionTrailers(REJECTION)]);
 const PREFACE_BYTES = 24;
 const FRAME_HEADER_BYTES = 9;
 /** The first request of an HTTP/2 client must arrive within this many bytes. */

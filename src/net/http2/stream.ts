@@ -18,6 +18,13 @@ export interface StreamListener {
   onClose(): void;
 }
 
+/** The listener of a stream that has been rejected. */
+export const IGNORE_STREAM: StreamListener = {
+  onData: () => undefined,
+  onEnd: () => undefined,
+  onClose: () => undefined,
+};
+
 /** The part of a connection that its streams use. */
 export interface StreamHost {
   readonly role: 'server' | 'client';
