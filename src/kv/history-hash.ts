@@ -5,7 +5,7 @@
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
-import type { Version } from '../storage/version-engine.ts';
+import { type Version, compareRevisions } from '../storage/version-engine.ts';
 import { encodeVersionRow } from './etcd-rows.ts';
 import type { Store } from './store.ts';
 import type { Steps } from './work-meter.ts';
@@ -40,7 +40,7 @@ export function* hashHistory(store: Store, revision: number): Steps<number | und
   if (!hasKeys && compactedRevision > 0) yield* addVersions(store.scanInSteps(ALL_KEYS, compactedRevision), revision);
   if (bytes > HASH_BYTES_MAX) return undefined;
   let hash = crc32c(encodeUtf8('key'));
-  for (const version of versions.toSorted((a, b) => a.revision - b.revision || a.subRevision - b.subRevision)) {
+  for (const version of versions.toSorted(compareRevisions)) {
     if (store.meter.visit(version)) yield;
     const { key, value } = encodeVersionRow(version);
     hash = crc32c(value, 0, value.length, crc32c(key, 0, key.length, hash));

@@ -154,6 +154,10 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return joined;
 }
 
+export function createView(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
 const TWO_POW_32 = 0x1_0000_0000;
 
 /** Writes a safe non-negative integer as eight bytes, little-endian. */

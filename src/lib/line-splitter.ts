@@ -1,5 +1,6 @@
 /** Splits a byte stream into lines. It takes linear time for chunks of any size, and buffers at most one line. */
 import { assert } from './assert.ts';
+import { concatBytes } from './bytes.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;
@@ -39,14 +40,8 @@ export class LineSplitter {
   /** Appends bytes, which must not change until {@link next} has returned undefined. */
   push(bytes: Uint8Array): void {
     if (this.#hasOverflowed) return;
-    if (this.#offset === this.#chunk.length) {
-      this.#chunk = bytes;
-    } else {
-      const unreadBytes = this.#chunk.subarray(this.#offset);
-      this.#chunk = new Uint8Array(unreadBytes.length + bytes.length);
-      this.#chunk.set(unreadBytes);
-      this.#chunk.set(bytes, unreadBytes.length);
-    }
+    const hasUnreadBytes = this.#offset < this.#chunk.length;
+    this.#chunk = hasUnreadBytes ? concatBytes([this.#chunk.subarray(this.#offset), bytes]) : bytes;
     this.#offset = 0;
   }
 

@@ -155,14 +155,8 @@ export function replayAll(
 
 /** Resets the log to an empty log that begins after `base`. If `keepLog` is set, a log that already reaches `base` is kept. */
 function replayBaseRecord(replay: ReplayedLog, base: LogPosition, keepLog: boolean): void {
-  if (keepLog) {
-    const lastIndex = getLastIndex(replay);
-    if (lastIndex < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {
-      replay.base = base;
-      replay.entries = [];
-    }
-    return;
-  }
+  // The last index of an empty log is that of its base.
+  if (keepLog && getLastIndex(replay) >= base.index) return;
   replay.base = base;
   replay.entries = [];
 }

@@ -10,7 +10,7 @@
  *   21      n     payload (empty for a no-op)
  */
 import { at } from '../lib/assert.ts';
-import { concatBytes, readUint64, readUint32At, readUint64At, writeUint64 } from '../lib/bytes.ts';
+import { concatBytes, readUint64, readUint32At, readUint64At, writeUint64, createView } from '../lib/bytes.ts';
 
 /** Identifies a node of the cluster. Ids start at 1 and are never reused. 0 means no node. */
 export type NodeId = number;
@@ -133,7 +133,7 @@ export function readEntry(chunk: Uint8Array, start: number): Entry {
  * @returns undefined when the bytes are not a sequence of whole, well-formed entries with consecutive indexes
  */
 export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const view = createView(bytes);
   const entries: Entry[] = [];
   let offset = 0;
   let previous: Entry | undefined;

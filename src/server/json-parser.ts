@@ -16,7 +16,6 @@ const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const NUMBER_CHARS_MAX = 64;
 // oxlint-disable-next-line no-control-regex -- RFC 8259 §7 requires these characters to be escaped
 const CONTROL_CHAR = /[\u0000-\u001f]/;
-const SURROGATE = /\p{Surrogate}/u;
 
 interface JsonOptions {
   /** Overrides {@link JSON_VALUES_MAX}. */
@@ -119,7 +118,7 @@ class Parser {
     const value = parseJsonText(`"${raw}"`);
     if (typeof value !== 'string') return this.#fail('a control character or an invalid escape in a string', start);
     // The text itself is well-formed, so only an escape sequence can produce half of a surrogate pair.
-    return SURROGATE.test(value) ? this.#fail('a lone surrogate in a string', start) : value;
+    return value.isWellFormed() ? value : this.#fail('a lone surrogate in a string', start);
   }
 
   /** Whether the quote at `index` follows an odd number of backslashes. Each run of backslashes is counted once, so parsing stays linear. */

@@ -15,7 +15,7 @@
  */
 import { assert, at } from '../lib/assert.ts';
 import { fnv64 } from '../lib/fnv64.ts';
-import { encodeUtf8, writeUint64 } from '../lib/bytes.ts';
+import { encodeUtf8, writeUint64, createView } from '../lib/bytes.ts';
 
 export const PAGE_BYTES = 4096;
 export const PAGE_HEADER_BYTES = 16;
@@ -260,8 +260,4 @@ function encodePageNumber(pageNumber: number, length: 8 | 16): Uint8Array {
   const value = new Uint8Array(length);
   writeUint64(createView(value), 0, pageNumber);
   return value;
-}
-
-function createView(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

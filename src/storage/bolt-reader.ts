@@ -2,7 +2,7 @@
  * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file may be
  * damaged.
  */
-import { equalBytes, readUint64, encodeUtf8 } from '../lib/bytes.ts';
+import { equalBytes, readUint64, encodeUtf8, createView } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { fnv64 } from '../lib/fnv64.ts';
 import {
@@ -190,8 +190,4 @@ export class BoltReader {
   #createError(offset: number, reason: string): CorruptionError {
     return new CorruptionError(`Cannot read "${this.#path}" at ${offset}: ${reason}`);
   }
-}
-
-function createView(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

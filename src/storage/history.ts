@@ -3,7 +3,7 @@
  * first, in short steps.
  */
 import { at } from '../lib/assert.ts';
-import { type History, type Version, isTombstone } from './version-engine.ts';
+import { type History, type Version, isTombstone, compareRevisions } from './version-engine.ts';
 
 /** Sorting or merging this many items takes about a millisecond. */
 const ITEMS_PER_STEP = 4096;
@@ -40,10 +40,6 @@ function* mergeRuns<T>(
     target[i] = at(source, isFromLeft ? left++ : right++);
     if ((i + 1) % ITEMS_PER_STEP === 0) yield undefined;
   }
-}
-
-export function compareRevisions(a: Version, b: Version): number {
-  return a.revision - b.revision || a.subRevision - b.subRevision;
 }
 
 /** Selects the versions that a compaction to `compactedRevision` keeps. The input must be in the order of `compareVersions`. */

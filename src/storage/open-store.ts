@@ -34,7 +34,7 @@ export function openStore({ fs, directory, choice, compactor }: OpenStoreOptions
         fs,
         directory: `${directory}/lsm`,
         options: { ...DEFAULT_LSM_OPTIONS, ...choice.options },
-        ...(compactor === undefined ? {} : { compactor }),
+        compactor,
       });
     default:
       return unreachable(choice);

@@ -75,7 +75,7 @@ export function* encodeSnapshot(
   };
   for (const line of state) {
     assert(!line.includes('\n'), 'A snapshot line must not contain a line break');
-    assert(!/\p{Surrogate}/u.test(line), 'A snapshot line must be well-formed text');
+    assert(line.isWellFormed(), 'A snapshot line must be well-formed text');
     text += `${line}\n`;
     if (text.length >= SNAPSHOT_SLICE_BYTES) yield takeChunk();
   }

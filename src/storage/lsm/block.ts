@@ -2,7 +2,7 @@
  * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are decoded on
  * demand.
  */
-import { toLatin1, readLatin1 } from '../../lib/bytes.ts';
+import { toLatin1, readLatin1, readUint32At } from '../../lib/bytes.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -47,7 +47,7 @@ export function createCorruptionError(path: string, offset: number, reason: stri
 export function verifyAndStripTrailer(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
   if (length < TRAILER_BYTES) throw createDamageError(path, offset, `the block has only ${length} bytes`);
-  const expected = readUint32(bytes, length - 4);
+  const expected = readUint32At(bytes, length - 4);
   const actual = computeBlockChecksum(bytes, 0, length - 4, offset);
   if (actual !== expected) {
     throw createDamageError(path, offset, `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`);
@@ -90,7 +90,7 @@ export class Block {
     this.#bytes = bytes;
     this.#path = path;
     this.#offset = offset;
-    this.restartCount = bytes.length < 4 ? 0 : readUint32(bytes, bytes.length - 4);
+    this.restartCount = bytes.length < 4 ? 0 : readUint32At(bytes, bytes.length - 4);
     this.#entriesEnd = bytes.length - 4 - 4 * this.restartCount;
     if (this.restartCount === 0 || this.#entriesEnd <= 0) throw this.#createError(0, 'it has no entries');
   }
@@ -318,7 +318,7 @@ export class Block {
   }
 
   #readRestartOffset(index: number): number {
-    const start = readUint32(this.#bytes, this.#entriesEnd + 4 * index);
+    const start = readUint32At(this.#bytes, this.#entriesEnd + 4 * index);
     if (start >= this.#entriesEnd) throw this.#createError(this.#entriesEnd, 'a restart point is out of bounds');
     return start;
   }
@@ -351,16 +351,6 @@ function growKeyBuffer(bytes: number): void {
   const larger = Buffer.alloc(bytes * 2);
   keyBuffer.copy(larger);
   keyBuffer = larger;
-}
-
-function readUint32(bytes: Uint8Array, position: number): number {
-  return (
-    ((bytes[position] ?? 0) |
-      ((bytes[position + 1] ?? 0) << 8) |
-      ((bytes[position + 2] ?? 0) << 16) |
-      ((bytes[position + 3] ?? 0) << 24)) >>>
-    0
-  );
 }
 
 function readInt64(bytes: Uint8Array, position: number): bigint {

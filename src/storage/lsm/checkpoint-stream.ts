@@ -21,7 +21,7 @@ import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
 import { formatHex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
-import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
+import { EMPTY_LEVELS, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
@@ -122,7 +122,7 @@ export function decodeHeader(
   const { index, term } = header;
   if (index !== identity.index || term !== identity.term)
     return rejectAsDamaged(`its header names another checkpoint: index ${index}, term ${term}`);
-  const levels = buildLevels(header);
+  const levels = applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
   if (typeof levels === 'string') return rejectAsDamaged(`its list of tables is invalid: ${levels}`);
   const files = listStreamFiles(header);
   let totalBytes = bytes.length;
@@ -135,11 +135,6 @@ export function decodeHeader(
       `checksum of all files is ${formatHex32(checksum)}, expected ${formatHex32(identity.crc32)}`,
     );
   return { kind: 'header', header };
-}
-
-/** Arranges the tables of a header in levels, or returns the reason why they are invalid. */
-function buildLevels(header: StreamHeader): Levels | string {
-  return applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }
 
 function computeHeaderChecksum(fixedHeader: Uint8Array, json: Uint8Array): number {

@@ -6,8 +6,8 @@
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import { readFreeBytes, removeQuietly } from '../files.ts';
-import { CompactionFilter, compareRevisions, sortInSteps } from '../history.ts';
-import type { Version, History } from '../version-engine.ts';
+import { CompactionFilter, sortInSteps } from '../history.ts';
+import { type Version, type History, compareRevisions } from '../version-engine.ts';
 import { mergeRuns } from './merge.ts';
 import { type Run, getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';

@@ -29,7 +29,7 @@ interface LsmStoreOptions {
   /** Defaults to {@link DEFAULT_LSM_OPTIONS}. */
   readonly options?: LsmOptions;
   /** Runs compactions on another thread. Without one, the engine runs them on this thread, in short steps. */
-  readonly compactor?: Compactor;
+  readonly compactor?: Compactor | undefined;
   /** A new manifest is started when the edits in the current manifest reach this size. */
   readonly manifestEditBytesMax?: number;
 }
@@ -51,12 +51,7 @@ export class LsmStore implements CheckpointStore {
       fs.makeDirectory(directory);
       fs.syncDirectory(getParentPath(directory));
     }
-    this.#tree = new Tree({
-      fs,
-      directory,
-      options: options.options ?? DEFAULT_LSM_OPTIONS,
-      ...(manifestEditBytesMax !== undefined && { manifestEditBytesMax }),
-    });
+    this.#tree = new Tree({ fs, directory, options: options.options ?? DEFAULT_LSM_OPTIONS, manifestEditBytesMax });
     try {
       const { checkpoint } = this.#tree.state;
       if (checkpoint !== undefined) this.newestCheckpoint = readStateFile(fs, directory, checkpoint);

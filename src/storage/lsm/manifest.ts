@@ -42,7 +42,7 @@ interface ManifestOptions {
   readonly fs: FileSystem;
   readonly directory: string;
   /** Defaults to {@link MANIFEST_EDIT_BYTES_MAX}. */
-  readonly editBytesMax?: number;
+  readonly editBytesMax?: number | undefined;
   /** This function is called with an existing manifest before anything is changed on disk. It throws to reject the manifest. */
   readonly verify?: (manifest: StoredManifest) => void;
 }

@@ -1,6 +1,6 @@
 /** Reads a table's footer, and validates its index and its properties. */
 import { describeNewerFormat } from '../files.ts';
-import { equalBytes, readUint64 } from '../../lib/bytes.ts';
+import { equalBytes, readUint64, createView } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
 import { formatHex32 } from '../wal/record.ts';
@@ -23,7 +23,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   if (bytes.length !== FOOTER_BYTES) throw createDamageError(path, footerOffset, 'its footer is cut off');
   if (!equalBytes(bytes.subarray(40), TABLE_MAGIC))
     throw createDamageError(path, footerOffset + 40, 'it does not end with the magic bytes of a table');
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const view = createView(bytes);
   const expected = view.getUint32(36, true);
   const actual = computeBlockChecksum(bytes, 0, 36, footerOffset);
   if (actual !== expected) {

@@ -23,7 +23,7 @@ interface TreeOptions {
   readonly directory: string;
   readonly options: LsmOptions;
   /** A new manifest is started when the edits reach this size; default `MANIFEST_EDIT_BYTES_MAX`. */
-  readonly manifestEditBytesMax?: number;
+  readonly manifestEditBytesMax?: number | undefined;
 }
 
 export class Tree {
@@ -58,7 +58,7 @@ export class Tree {
     this.#manifest = new Manifest({
       fs,
       directory,
-      ...(manifestEditBytesMax !== undefined && { editBytesMax: manifestEditBytesMax }),
+      editBytesMax: manifestEditBytesMax,
       verify: (stored) => verifyFilesExist(fs, directory, stored),
     });
     try {

@@ -58,19 +58,18 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
     : { truncationPoint, recordsBefore, recordsAfter };
 }
 
+interface DamagedLog {
+  readonly directory: string;
+  readonly quarantineDirectory: string;
+  readonly truncationPoint: TruncationPoint;
+}
+
 /**
  * Durably truncates the log at the truncation point, and moves the later segments to the quarantine directory, which this
  * function creates. The damaged segment is copied there if there is space. If a crash interrupts this call, repeating the call
  * completes it.
  */
-export function quarantineDamage(
-  fs: FileSystem,
-  log: {
-    readonly directory: string;
-    readonly quarantineDirectory: string;
-    readonly truncationPoint: TruncationPoint;
-  },
-): void {
+export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
   const { directory, quarantineDirectory, truncationPoint } = log;
   fs.makeDirectory(quarantineDirectory);
   // The new directory is made durable first. Otherwise a power cut could lose it, along with everything moved there.
@@ -95,14 +94,7 @@ export function quarantineDamage(
 }
 
 /** Copies the segment that is about to be truncated, for manual inspection. */
-function copyDamagedSegment(
-  fs: FileSystem,
-  log: {
-    readonly directory: string;
-    readonly quarantineDirectory: string;
-    readonly truncationPoint: TruncationPoint;
-  },
-): void {
+function copyDamagedSegment(fs: FileSystem, log: DamagedLog): void {
   const name = formatSegmentName(log.truncationPoint.segment);
   const bytes = readFile(fs, `${log.directory}/${name}`);
   if (bytes.length <= log.truncationPoint.offset) return;

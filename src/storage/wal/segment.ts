@@ -13,7 +13,7 @@
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */
 import { describeNewerFormat } from '../files.ts';
-import { equalBytes } from '../../lib/bytes.ts';
+import { equalBytes, createView } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, formatHex32, peekRecord } from './record.ts';
 
@@ -230,7 +230,7 @@ export function findRecord(
   from: RecordLocation & { readonly syncedOffsetMin: number },
   budget: { bytesLeft: number },
 ): number | undefined {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const view = createView(bytes);
   const { segment, syncedOffsetMin } = from;
   for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
     const { length, syncedOffset } = peekRecord(view, offset);

@@ -7,9 +7,8 @@ import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
-import { compareRevisions } from '../../../src/storage/history.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
-import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
+import { type EngineKind, type Version, compareRevisions } from '../../../src/storage/version-engine.ts';
 import { SoloNode } from '../../node/solo.ts';
 
 const BACKUP_FILE = 'backup.snapshot';
