@@ -19,7 +19,7 @@ export interface NodeConnection {
 }
 
 /** The cluster that a client first connected to. The client accepts no other. */
-export interface ExpectedCluster {
+interface ExpectedCluster {
   readonly cluster: string;
   /** The error message for a node of another cluster. */
   readonly mismatchMessage: string;

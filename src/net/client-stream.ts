@@ -37,7 +37,7 @@ export const NODE_MESSAGE_BYTES_MAX: number = MESSAGE_BYTES_TARGET + 2 * LIMITS.
 const STATUS_CHARS_MAX = 1_048_576;
 
 /** The status of a node is sent as a JSON document, so that later versions can add fields. */
-export interface StatusDocumentReply {
+interface StatusDocumentReply {
   readonly kind: 'document';
   readonly document: Readonly<Record<string, unknown>>;
 }

@@ -19,7 +19,7 @@ import type { File } from './fs.ts';
 import { formatHex32 } from './wal/record.ts';
 
 /** The fields that every header has. */
-export interface SnapshotMeta {
+interface SnapshotMeta {
   /** The index of the last log entry that the snapshot covers. */
   readonly index: number;
   /** The term of that entry. */

@@ -11,7 +11,7 @@ export interface ProgressReport {
 }
 
 /** Maps a key to a number of students. A missing key means zero. */
-export type Counts = Record<string, number>;
+type Counts = Record<string, number>;
 
 /** The summary of a class, which the server sends to the teacher's page as JSON. It identifies no student. */
 export interface ClassSummary {

@@ -36,7 +36,7 @@ export interface Feedback {
 }
 
 /** Feedback that is shown only to a student who has made certain moves. */
-export interface WrongAttempt extends Feedback {
+interface WrongAttempt extends Feedback {
   /** The script lines of the attempt. */
   readonly actions: readonly string[];
 }

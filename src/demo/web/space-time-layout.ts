@@ -22,7 +22,7 @@ export interface Band {
  * What is drawn on one server's lane for one frame of the trace. `start` and `end` are positions on the time axis: the band
  * begins at `start`, and the last entry box is at `end`.
  */
-export interface LaneEvent {
+interface LaneEvent {
   readonly frameIndex: number;
   readonly serverId: number;
   band?: Band;

@@ -105,7 +105,7 @@ const ERRNO_TEXT = {
 } as const;
 
 /** A change to a directory entry. The entry is removed if `inode` is undefined. */
-export interface DirectoryChange {
+interface DirectoryChange {
   readonly directory: Directory;
   readonly name: string;
   readonly inode: DiskFile | Directory | undefined;

@@ -18,7 +18,7 @@ import type { NodeTiming } from '../engine/node-timing.ts';
  * The kinds of faults, which nemesis.ts and disk-faults.ts implement. Changing their order would change the run of every known
  * seed.
  */
-export const FAULT_KINDS = [
+const FAULT_KINDS = [
   'partition',
   'flappingPartition',
   'failLeaders',

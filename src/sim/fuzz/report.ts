@@ -52,7 +52,7 @@ export interface RunOptions {
 }
 
 /** The statistics of a run. */
-export interface RunReport {
+interface RunReport {
   readonly profile: ProfileName;
   readonly seed: number;
   readonly simulatedMs: number;

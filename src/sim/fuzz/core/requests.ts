@@ -5,7 +5,7 @@ import type { RequestOutcome, Rejection } from '../../../raft/messages.ts';
 import { fail } from '../violation.ts';
 
 /** The state of a request. `unknown` means that the client cannot know whether the request had an effect. */
-export type RequestState = 'open' | 'ok' | 'failed' | 'unknown';
+type RequestState = 'open' | 'ok' | 'failed' | 'unknown';
 
 /** Maps each kind of request to the kind of outcome that it has when it succeeds. */
 const SUCCESS_KINDS: Readonly<Record<TrackedRequest['kind'], string>> = {
