@@ -58,7 +58,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
   if (scene === undefined || frame === undefined) return <Placeholder errorMessage={view.notice} />;
-  const panelProps = { player, view, scene, frame, solvedLevels: progress.solvedLessons, onDialogChange: setDialog };
+  const panelProps = { player, view, scene, frame, solvedLessons: progress.solvedLessons, onDialogChange: setDialog };
   const viewToggle = (
     <button className="view-toggle" onClick={() => setDiagramShown(diagram === undefined)}>
       {diagram === undefined ? 'Diagram' : 'Show cluster'}

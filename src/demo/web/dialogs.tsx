@@ -19,7 +19,7 @@ export interface PanelProps {
   /** The frame that is shown. */
   readonly frame: Frame;
   /** The names of the solved levels. */
-  readonly solvedLevels: readonly string[];
+  readonly solvedLessons: readonly string[];
   readonly onDialogChange: (name: DialogName | undefined) => void;
 }
 
@@ -76,7 +76,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
   );
 }
 
-function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
+function LevelList({ scene, solvedLessons }: PanelProps): ReactNode {
   return CHAPTERS.map(({ title, levels }) => (
     <section key={title}>
       <h2>
@@ -87,7 +87,7 @@ function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
         <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
           <small>{LEVELS.indexOf(level) + 1}</small>
           <span className="grow">{level.title}</span>
-          {solvedLevels.includes(level.name) && (
+          {solvedLessons.includes(level.name) && (
             <b role="img" aria-label="solved">
               ✓
             </b>

@@ -16,7 +16,7 @@ import { Toolbox } from './toolbox.tsx';
 
 /** Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task. */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
-  const { view, scene, diagram, solvedLevels } = props;
+  const { view, scene, diagram, solvedLessons } = props;
   const { isSolved, notice, lastOutcome, hintCount } = view;
   const forwardingNote = findForwardingNote(view.trace, props.frame);
   // The outcome belongs to the end of the run, so it is hidden while the past is shown.
@@ -68,7 +68,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && !isDiagramShown && (
         <div className="level-progress wide-only">
-          <small>{`${LEVELS.filter(({ name }) => solvedLevels.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
+          <small>{`${LEVELS.filter(({ name }) => solvedLessons.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
           <LevelProgressMarks {...props} levels={LEVELS} />
         </div>
       )}
@@ -130,11 +130,11 @@ function Prediction({ player, view, scene, question }: PanelProps & { question: 
   );
 }
 
-function LevelProgressMarks({ scene, solvedLevels, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+function LevelProgressMarks({ scene, solvedLessons, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
     <span className="progress-marks">
       {levels.map(({ name }) => (
-        <i key={name} className={name === scene.name ? 'here' : solvedLevels.includes(name) ? 'done' : ''} />
+        <i key={name} className={name === scene.name ? 'here' : solvedLessons.includes(name) ? 'done' : ''} />
       ))}
     </span>
   );
@@ -142,7 +142,7 @@ function LevelProgressMarks({ scene, solvedLevels, levels }: PanelProps & { leve
 
 /** Lists the chapters. Each one links to its first unsolved level. */
 function Chapters(props: PanelProps): ReactNode {
-  const isUnsolved = ({ name }: Level): boolean => !props.solvedLevels.includes(name);
+  const isUnsolved = ({ name }: Level): boolean => !props.solvedLessons.includes(name);
   return (
     <nav className="chapters" aria-label="Chapters">
       {CHAPTERS.map(({ title, levels }, i) => (
