@@ -24,7 +24,7 @@ export interface ReadOptions {
 }
 
 /** The reports on the snapshots, and the cluster configuration in the newest snapshot. */
-export interface SnapshotContents {
+interface SnapshotContents {
   readonly reports: readonly SnapshotReport[];
   readonly config: Config | undefined;
   /** The temporary and partly received files. */

@@ -17,7 +17,7 @@ import { inspectSnapshot, type ReadOptions } from './inspect-snapshots.ts';
 import type { LevelReport, ReadProgress, SnapshotReport, TreeReport } from './report.ts';
 
 /** The report on the LSM tree, and the cluster configuration in the tree's checkpoint. */
-export interface TreeContents {
+interface TreeContents {
   readonly report: TreeReport;
   readonly config: Config | undefined;
   /** The files that the manifest does not refer to. */
