@@ -21,14 +21,14 @@ const VALUE_CHARACTERS_MAX = 24;
 
 interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
-  readonly options: Pick<NodeOptions, 'cluster' | 'raft'>;
+  readonly options: Pick<NodeOptions, 'cluster' | 'raft' | 'addresses'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly memoryQuota: { readonly problem: string | undefined };
-  readonly handshakes: Pick<Handshakes, 'isRejected'>;
+  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
@@ -118,12 +118,13 @@ function listProblems({ raft, quota, memoryQuota, peers, env }: StatusContext): 
   ];
 }
 
-function describeMembers({ raft, peers }: StatusContext): readonly MemberStatus[] {
+function describeMembers({ raft, peers, handshakes, options }: StatusContext): readonly MemberStatus[] {
   const { config } = raft.log;
   return listMembers(config).map((id) => ({
     id,
     role: getMemberRole(config, id),
-    address: config.addresses.get(id) ?? '',
+    // The log of a restored cluster has no addresses.
+    address: config.addresses.get(id) ?? handshakes.getHello(id)?.peerAddress ?? options.addresses?.get(id) ?? '',
     client: peers.getClientAddress(id),
   }));
 }
