@@ -470,7 +470,7 @@ describe('SocketTransport', () => {
     [
       'an incompatible version',
       encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': `${PROTOCOL_VERSION + 1} 2 5 0.9.0` }),
-      /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
+      /^it runs version 0\.9\.0 \(protocol \d+\), which is incompatible with version [\d.]+ \(protocol \d+\) here$/,
     ],
     ['another node', encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
     ['a plain gRPC server', encodeOpeningFrames({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
