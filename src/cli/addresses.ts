@@ -2,6 +2,7 @@
 import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
+import { formatCount } from '../lib/units.ts';
 import { type Address, tryParseAddress, formatAddress, isWildcardHost } from '../net/address.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
@@ -164,7 +165,7 @@ export function assignIds(
   const id = ownId ?? earlierPeers.length + 1;
   if (id > otherPeers.length + 1)
     throw new UsageError(
-      `Option --id is ${id}, but there are ${otherPeers.length + 1} nodes`,
+      `Option --id is ${id}, but the addresses name only ${formatCount(otherPeers.length + 1, 'node')}`,
       'Write the peers as ID=HOST:PORT',
     );
   return { self: { id, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, id) };
