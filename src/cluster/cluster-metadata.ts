@@ -2,7 +2,7 @@
  * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number of initial members,
  * the used ids, the storage engine, and the number of simulated runs. The current members are in the logs of the nodes.
  *
- *   {"format":3,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
+ *   {"format":4,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
  */
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
@@ -16,13 +16,13 @@ import {
   expectFields,
   expectText,
 } from '../lib/validate.ts';
+import { JSON_FILE_FORMAT } from '../storage/checksummed-json.ts';
 import { readIdentity } from '../storage/data-directory.ts';
-import { OlderFormatError, describeNewerFormat, readTextFile, replaceFile } from '../storage/files.ts';
+import { OtherFormatError, readTextFile, replaceFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 const FILE_NAME = 'cluster.json';
-const FORMAT_VERSION = 3;
 const NODE_DIRECTORY_PATTERN = /^node-([1-9][0-9]{0,5})$/;
 export const NODES_DEFAULT = 3;
 
@@ -209,25 +209,25 @@ export class ClusterMetadata {
   }
 
   #write(record: ClusterRecord): void {
-    const json = JSON.stringify({ format: FORMAT_VERSION, ...record });
+    const json = JSON.stringify({ format: JSON_FILE_FORMAT, ...record });
     replaceFile(this.#fs, this.#dataDir, FILE_NAME, [encodeUtf8(`${json}\n`)]);
     this.#record = record;
   }
 }
 
 /**
- * Rejects the directory of a cluster or a node if an older build wrote it. Only reads, and leaves all other errors to the code that
+ * Rejects the directory of a cluster or a node if it has another format. Only reads, and leaves all other errors to the code that
  * opens the directory.
  *
- * @throws OlderFormatError
+ * @throws OtherFormatError
  */
-export function rejectOlderDirectory(fs: FileSystem, path: string): void {
+export function rejectOtherFormat(fs: FileSystem, path: string): void {
   try {
     if (fs.exists(`${path}/${FILE_NAME}`)) parseRecord(readTextFile(fs, `${path}/${FILE_NAME}`), path);
     readIdentity(fs, path);
     for (const name of fs.list(path)) if (NODE_DIRECTORY_PATTERN.test(name)) readIdentity(fs, `${path}/${name}`);
   } catch (error) {
-    if (error instanceof OlderFormatError) throw error;
+    if (error instanceof OtherFormatError) throw error;
   }
 }
 
@@ -241,11 +241,9 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
 
 function parseRecord(json: string, dataDir: string): ClusterRecord {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
-  if (typeof format === 'number' && format > FORMAT_VERSION)
-    throw new StorageError(`Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT_VERSION)}`);
-  if (typeof format === 'number' && format < FORMAT_VERSION)
-    throw new OlderFormatError(`${dataDir}/${FILE_NAME}`, format, FORMAT_VERSION);
-  const contents = format === FORMAT_VERSION ? tryValidate(validateRecord, fields) : undefined;
+  if (typeof format === 'number' && format !== JSON_FILE_FORMAT)
+    throw new OtherFormatError(`${dataDir}/${FILE_NAME}`, format, JSON_FILE_FORMAT);
+  const contents = format === JSON_FILE_FORMAT ? tryValidate(validateRecord, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
     throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);
   return contents;

@@ -25,7 +25,7 @@ import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { LOCK_PREFIX, checkIsDataDirectory } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
-import { rejectOlderDirectory } from './cluster-metadata.ts';
+import { rejectOtherFormat } from './cluster-metadata.ts';
 import { readMountId } from './disk-kind.ts';
 import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.ts';
 
@@ -97,13 +97,13 @@ export class DirectoryLock {
   }
 
   /**
-   * Locks a directory, and creates it if needed. The directory of an older build is rejected before it gets a lock file.
+   * Locks a directory, and creates it if needed. A directory of another format is rejected before it gets a lock file.
    *
    * @param onRestored called when the lock file was deleted and restored
    * @throws StorageError that names the holder and the remedy
    */
   static async take(directory: string, onRestored: () => void = () => undefined): Promise<DirectoryLock> {
-    rejectOlderDirectory(fs, directory);
+    rejectOtherFormat(fs, directory);
     fs.makeDirectory(directory);
     return new DirectoryLock(directory, await contendForLock(directory), onRestored);
   }

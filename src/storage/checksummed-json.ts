@@ -6,9 +6,9 @@
  */
 import { toLatin1, decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
-import { CorruptionError, StorageError } from '../lib/errors.ts';
+import { CorruptionError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
-import { OlderFormatError, describeNewerFormat, readFile, replaceFile } from './files.ts';
+import { OtherFormatError, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { formatHex32 } from './wal/record.ts';
 
@@ -48,10 +48,8 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
   const parsedObject = tryValidate(expectObject, parseJson(text));
   if (parsedObject === undefined) throw createCorruptionError(path, 'it is not a JSON object');
   const { format, crc32: _, ...fields } = parsedObject;
-  if (typeof format === 'number' && format > JSON_FILE_FORMAT)
-    throw new StorageError(`Cannot read "${path}": ${describeNewerFormat(format, JSON_FILE_FORMAT)}`);
-  if (typeof format === 'number' && format < JSON_FILE_FORMAT)
-    throw new OlderFormatError(path, format, JSON_FILE_FORMAT);
+  if (typeof format === 'number' && format !== JSON_FILE_FORMAT)
+    throw new OtherFormatError(path, format, JSON_FILE_FORMAT);
   if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT)
     throw createCorruptionError(path, 'it does not end with its checksum');
   try {

@@ -57,7 +57,7 @@ describe('a newer format', () => {
 
   test('is rejected in cluster.json', () => {
     expect(() => openCluster(9)).toThrow(
-      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 3; upgrade oxide-kv$/,
+      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 4; upgrade oxide-kv$/,
     );
   });
 });

@@ -1,6 +1,6 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
-import { rejectOlderDirectory } from '../../cluster/cluster-metadata.ts';
+import { rejectOtherFormat } from '../../cluster/cluster-metadata.ts';
 import { type LockHolder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
@@ -56,7 +56,7 @@ export const command: CliCommand = {
         exitCode: EXIT_NOT_DATA_DIRECTORY,
       });
     }
-    rejectOlderDirectory(new NodeFileSystem(), path);
+    rejectOtherFormat(new NodeFileSystem(), path);
     if (args.has('keys')) return printKeys(paths, args, context);
     const inspections: Inspection[] = [];
     for (const each of paths) inspections.push(await inspectAndPrint(each, args, context));
