@@ -66,8 +66,10 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
   const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
-  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, no fault is injected.
-  if (key.meta === true && HOTKEYS.some((hotkey) => hotkey.key === input)) return [`alt+${input}`];
+  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, the cluster is
+  // left alone: no fault is injected, and the demo does not quit, which would delete its data.
+  const isDestructive = input === 'q' || HOTKEYS.some((hotkey) => hotkey.key === input);
+  if (key.meta === true && isDestructive) return [`alt+${input}`];
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
 

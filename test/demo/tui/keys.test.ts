@@ -42,8 +42,8 @@ test('a paste into the prompt is one line of bounded length, and runs nothing', 
   expect(editInput(`paste:${'q'.repeat(100_000)}`, prompt).input?.text).toHaveLength(4096);
 });
 
-test('Alt with a hotkey injects no fault', () => {
-  expect(createKeyDecoder()('c', { meta: true }, false)).toEqual(['alt+c']);
+test.each(['c', 'q'])('Alt with %s neither injects a fault nor quits', (input) => {
+  expect(createKeyDecoder()(input, { meta: true }, false)).toEqual([`alt+${input}`]);
 });
 
 /** Returns what Ink reads if the terminal sends these chunks. */
