@@ -142,8 +142,9 @@ export class KeyspaceWindowReader {
   /** Returns undefined if the replica has lost that state by a wipe or a rewind, or is running and has moved on. */
   #findLastRead({ id, revision, isRunning }: Replica): ReplicaValues | undefined {
     const readRevision = this.#lastRead.get(id)?.revision ?? 0;
-    if (isRunning ? readRevision !== revision : readRevision > revision) this.#lastRead.delete(id);
-    return this.#lastRead.get(id);
+    if (readRevision > revision) this.#lastRead.delete(id);
+    // Outdated values are kept, because a replica that seems to run may have crashed during this read.
+    return isRunning && readRevision < revision ? undefined : this.#lastRead.get(id);
   }
 
   /**

@@ -63,6 +63,22 @@ describe('the keyspace of a simulated cluster', () => {
     expect(await readRows(cluster, reader)).toEqual(['read=1 = ? =', 'unread=1 = ? ?']);
   });
 
+  test('keeps the last values of a replica that crashes during a read', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    await runUntilDone(client.set('x', '1'));
+    await waitForReplication();
+    await readRows(cluster, reader);
+    await runUntilDone(client.set('x', '2'));
+    await waitForReplication();
+    const viewBeforeCrash = cluster.view();
+    await cluster.node(3).crash();
+    const view = vi.spyOn(cluster, 'view').mockReturnValue(viewBeforeCrash);
+    expect(await readRows(cluster, reader)).toEqual(['x=2 = = ?']);
+    view.mockRestore();
+    expect(await readRows(cluster, reader)).toEqual(['x=2 = = 1']);
+  });
+
   test('ranks other keys above those of the load, and pins the last one that any client wrote', async () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
     const reader = new KeyspaceWindowReader(cluster);
