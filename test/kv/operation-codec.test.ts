@@ -171,6 +171,28 @@ describe('the codecs of operations, queries and results', () => {
     expect(toHex(OPERATION_RESULT.encode(rejection))).toBe(`4f${i64(1)}${i64(2)}0c`);
   });
 
+  it('keep the stored encoding of the operations on leases and history, and of their results', () => {
+    const storedOperations: readonly (readonly [Operation, string])[] = [
+      [{ kind: 'compact', revision: 1 }, `14${i64(1)}`],
+      [{ kind: 'leaseGrant', id: 1n, ttlSeconds: 2 }, `15${i64(1)}${i64(2)}`],
+      [{ kind: 'leaseKeepAlive', id: 1n }, `16${i64(1)}`],
+      [{ kind: 'leaseRevoke', id: 1n, leaderAppliedIndex: 2 }, `1701${i64(1)}02`],
+      [{ kind: 'leaseClock', clockMs: 1, leaderAppliedIndex: 2 }, '190102'],
+      [{ kind: 'compactAtZero' }, '1a'],
+    ];
+    for (const [operation, hex] of storedOperations) expect(toHex(OPERATION.encode(operation))).toBe(hex);
+    const storedResults: readonly (readonly [OperationResult, string])[] = [
+      [{ kind: 'deleteRange', revision: 1, deleted: 2, previous: [] }, `32${i64(1)}${i64(2)}00000000`],
+      [{ kind: 'compact', revision: 1 }, `34${i64(1)}`],
+      [{ kind: 'leaseGrant', revision: 1, id: 2n, ttlSeconds: 3 }, `35${i64(1)}${i64(2)}${i64(3)}`],
+      [{ kind: 'leaseKeepAlive', revision: 1, id: 2n, ttlSeconds: 3 }, `36${i64(1)}${i64(2)}${i64(3)}`],
+      [{ kind: 'leaseRevoke', revision: 1, id: 2n }, `37${i64(1)}${i64(2)}`],
+      [{ kind: 'leaseClock', revision: 1 }, `39${i64(1)}`],
+      [{ kind: 'compactAtZero', revision: 1 }, `3a${i64(1)}`],
+    ];
+    for (const [result, hex] of storedResults) expect(toHex(OPERATION_RESULT.encode(result))).toBe(hex);
+  });
+
   it('accept numbers up to their limits', () => {
     const max = Number.MAX_SAFE_INTEGER;
     for (const revision of [max, -max, 0, -1, 2 ** 32, -(2 ** 32)]) {
