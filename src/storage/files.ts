@@ -140,7 +140,7 @@ export function describeNewerFormat(foundFormat: number, supportedFormat: number
 function describeOlderFormat(foundFormat: number, supportedFormat: number): string {
   return (
     `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}. The data are unchanged. ` +
-    'To carry them over, start the cluster with the older oxide-kv and run "oxide-kv snapshot save backup.db". ' +
+    'To carry them over, start the cluster with the older build and run "oxide-kv snapshot save backup.db". ' +
     'Then run "oxide-kv snapshot restore backup.db --data NEW-DIR" with this one, with --nodes and --engine as in the old cluster'
   );
 }
