@@ -3,7 +3,7 @@
  * compared with what was written.
  */
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { StorageError } from '../../src/lib/errors.ts';
+import { IncompleteFileChangeError, StorageError } from '../../src/lib/errors.ts';
 import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
@@ -203,7 +203,8 @@ function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: Checkpo
   try {
     runSteps(store);
   } catch (error) {
-    checkReads(store);
+    // After this error, the contract of `install()` requires a restart, so a node does not use the store again.
+    if (!(error instanceof IncompleteFileChangeError)) checkReads(store);
     throw error;
   } finally {
     store.close();
