@@ -116,7 +116,7 @@ describe('assignIds()', () => {
       id: undefined,
       message: /does not distinguish this node/,
     },
-    { problem: 'an id above the number of nodes', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
+    { problem: 'an id above the number of nodes', own: 'a:1', peers: ['b:1'], id: 3, message: /only 2 nodes/ },
     { problem: 'a duplicate id', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
     {
       problem: 'an --id that differs from the id in the peer list',
