@@ -8,6 +8,7 @@ import type { Executor } from '../../sim/script/executor.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
+import { Outcomes } from './outcomes.ts';
 import { findNode } from './queries.ts';
 import { describeRefusal, summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
@@ -62,6 +63,10 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
   printLine(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
   const unsubscribeFromViews = cluster.onView(printPageIfChanged);
+  const outcomes = new Outcomes(executor, ({ text }) => {
+    // The tour explains outcomes itself.
+    if (lastPage === undefined) printSentence(text);
+  });
   const unsubscribeFromEvents = cluster.onEvent((event) => {
     const line = describeEvent(event);
     // The user's own actions are skipped here, because `runCommand` reports their results.
@@ -82,6 +87,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   input.pause();
   unsubscribeFromViews();
   unsubscribeFromEvents();
+  outcomes.close();
   await executor.close();
 }
 

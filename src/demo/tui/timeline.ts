@@ -8,6 +8,9 @@ const SECONDS_MAX = 300;
 /** `listEvents` returns at most this many events, which is more than fit on a screen. */
 const EVENTS_SHOWN_MAX = 100;
 
+/** After these events, a simulated run continues from an earlier moment and its later events are discarded. */
+export const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
+
 /** A simulated cluster can be rewound, so each query takes the time that is currently shown. */
 export class Timeline {
   #events: readonly EventLine[] = [];

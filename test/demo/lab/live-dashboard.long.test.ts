@@ -42,7 +42,7 @@ test(
       ['onCommand(command: string) {', "onCommand() { throw Error('not yet');"],
     ]);
     await pressAndExpect('Enter', /HEALTHY/);
-    await pressAndExpect('c', /DEGRADED +leader n\d/);
+    await pressAndExpect('c', /DEGRADED +leader (n\d)[^]*Leader n\d crashed\. \1 took over in .*\d s\./);
     await pressAndExpect('w', /threw an exception[^]*not yet[^]*raft\.ts:\d+[^]*exit 1/);
     expect(pty.flags()).toEqual(RESTORED);
   },

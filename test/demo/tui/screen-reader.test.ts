@@ -45,6 +45,17 @@ test('reports events, responses and the status as sentences', async () => {
   await enterLine('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });
 
+test('speaks the outcome of a fault', async () => {
+  const { enterLine } = await startScreenReader();
+  await enterLine('set color red', /Time is paused/);
+  await enterLine('run 2s', /run 2s: done/);
+  await enterLine('crash n1', /done/);
+  await enterLine(
+    'run 2s',
+    /^Leader n1 crashed\. (n\d) took over in .* s\. The 1 acknowledged write was read back from \1\.$/m,
+  );
+});
+
 test('says how a read was confirmed, or what it waits for', async () => {
   const { enterLine } = await startScreenReader();
   await enterLine('run 1s', /run 1s: done/);

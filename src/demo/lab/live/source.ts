@@ -2,12 +2,14 @@
 import { basename } from 'node:path';
 import { createUnknownNodeError } from '../../../cluster/options.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
+import { majority } from '../../../raft/quorum.ts';
 import { type Action, resolveLeader } from '../../../sim/script/action.ts';
 import { parseCommand } from '../../../sim/script/commands.ts';
 import { LOAD_KEYS } from '../../../sim/script/workload.ts';
 import { STORE_CONTROLS, TIME_KEYS } from '../../tui/actions.ts';
 import type { CommandOutcome } from '../../tui/command-runner.ts';
 import type { ClusterSummary, Controls, EventLine, NodeSummary } from '../../tui/dashboard-state.ts';
+import { type IncidentState, observeIncident } from '../../tui/incident.ts';
 import type { KeyspaceView, KeyspaceWindow } from '../../tui/keyspace.ts';
 import type { DashboardSource } from '../../tui/source.ts';
 import { clip, makePrintable } from '../../tui/text.ts';
@@ -17,6 +19,8 @@ import type { LiveNodeView } from './protocol.ts';
 
 /** A leader may collect commands before it appends them, but hardly for this long. */
 const APPEND_MS_MAX = 2000;
+/** If the student's nodes have no working leader after this time, the outcome says so. */
+const PATIENCE_MS = 3000;
 const IDLE_ALERT = 'No node has a running timer. Press q, and begin with stage 1 of "oxide-kv lab".';
 
 export class LiveSource implements DashboardSource {
@@ -32,17 +36,23 @@ export class LiveSource implements DashboardSource {
   #window: KeyspaceWindow = { filter: '', offset: 0, count: 1 };
   #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
   #writeCount = 0;
+  #incidentState: IncidentState | undefined;
   #appendTimer: NodeJS.Timeout | undefined;
 
   /** Starts the cluster, which the caller must close. */
   constructor(path: string, onEvent: (event: EventLine) => void) {
     this.#fileName = clip(makePrintable(basename(path)), 16);
-    this.cluster = new LiveCluster(path, (event) => onEvent({ ...event, atMs: performance.now() - this.#startMs }));
+    this.cluster = new LiveCluster(path, (event) => {
+      onEvent({ ...event, atMs: performance.now() - this.#startMs });
+      // Frames are too far apart to time an election.
+      if (event.tone !== 'muted') this.#observeIncident();
+    });
   }
 
   read(): ReturnType<DashboardSource['read']> {
     const atMs = performance.now() - this.#startMs;
     this.timeline.addRevision(atMs, this.cluster.view.committedCount);
+    this.#observeIncident();
     const nodes = this.cluster.view.nodes.map((node) => this.#summarizeNode(node));
     return { atMs, nodes, summary: this.#summarizeCluster(), keyspace: this.#buildKeyspace() };
   }
@@ -105,6 +115,27 @@ export class LiveSource implements DashboardSource {
     this.#load = rate === 0 ? { rate } : { rate, timer: setInterval(write, 1000 / rate) };
   }
 
+  /** The student's nodes acknowledge no writes, so an outcome says only who leads. */
+  #observeIncident(): void {
+    const { network, view } = this.cluster;
+    const nodes = view.nodes.map((node) => this.#summarizeNode(node));
+    const runningNodes = nodes.filter(({ state }) => state === 'running');
+    const leader = runningNodes.find(({ id }) => id === view.leader);
+    const quorum = majority(nodes.length);
+    const observation = {
+      atMs: performance.now() - this.#startMs,
+      leader: leader?.id ?? 0,
+      term: leader?.term ?? Math.max(...nodes.map(({ term }) => term)),
+      quorum,
+      nodes,
+      groups: new Map(runningNodes.map(({ id }) => [id, network.isIsolated(id) ? id : network.getGroupName(id)])),
+      hasWorkingLeader: runningNodes.filter(({ term }) => term === leader?.term).length >= quorum,
+      patienceMs: PATIENCE_MS,
+    };
+    if (nodes.length > 0)
+      this.#incidentState = observeIncident(this.#incidentState, observation, () => ({ text: '', tone: 'plain' }));
+  }
+
   #summarizeCluster(): ClusterSummary {
     const { nodes, leader, committedCount, violation } = this.cluster.view;
     const term = nodes[leader - 1]?.currentTerm ?? Math.max(...nodes.map(({ currentTerm }) => currentTerm));
@@ -125,6 +156,7 @@ export class LiveSource implements DashboardSource {
         ? { text: `× violates "${violation.property}"`, tone: 'bad' }
         : { text: 'no violation seen · to search: oxide-kv lab', tone: 'plain' },
       alert: violation ? `${makePrintable(violation.text)} Checking has stopped; run "oxide-kv lab".` : idleAlert,
+      outcome: this.#incidentState?.outcome,
       hasProgress: false,
       clientAddress: '',
       loadRate: this.#load.rate,
