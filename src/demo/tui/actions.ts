@@ -1,4 +1,5 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
+import { at } from '../../lib/assert.ts';
 import type { Controls, NodeSummary, DashboardState } from './dashboard-state.ts';
 import { isVoter } from './queries.ts';
 
@@ -20,19 +21,16 @@ export const LOAD_RATES = [2, 20, 0] as const;
 /** The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node. */
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', ({ node, uiState }) => [
-    // Naming the node would keep it selected. This way the selection moves on, and the next `c` crashes the next leader.
     uiState.chosenNodeId === undefined ? 'crash leader' : `crash n${node.id}`,
   ]),
-  defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
-    const downNode = [node, ...nodes].find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
+  defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes, uiState }) => {
+    // After the node that the user has chosen, a voter that still has its data does the most for a majority.
+    const candidates = [...(uiState.chosenNodeId === node.id ? [node] : []), ...listUsefulVoters(nodes), ...nodes];
+    const downNode = candidates.find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
     return [`restart n${(downNode ?? node).id}`];
   }),
-  defineAction('z', 'freeze', 'freeze it, or thaw it', ({ node }) => [
-    `${node.state === 'frozen' ? 'thaw' : 'freeze'} n${node.id}`,
-  ]),
-  defineAction('x', 'isolate', 'isolate it, or rejoin it', ({ node }) => [
-    `${node.faults.includes('isolated') ? 'rejoin' : 'isolate'} n${node.id}`,
-  ]),
+  defineAction('z', 'freeze', 'freeze it, or thaw it', createRepair(/^frozen/, 'thaw $node', 'freeze $node')),
+  defineAction('x', 'isolate', 'isolate it, or rejoin it', createRepair(/^isolated/, 'rejoin $node', 'isolate $node')),
   defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
   defineAction('h', 'heal', 'heal all links', 'heal'),
   defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ summary: { loadRate } }) => {
@@ -57,15 +55,23 @@ export const MENU: readonly KeyAction[] = [
   defineAction('l', 'Lossy links', 'half of its messages are lost', createLinkFault('lossy', '50%')),
   defineAction('f', 'Full disk', 'it cannot append to its log', 'disk $node full'),
   defineAction('x', 'Failing disk', 'its next write fails, and it stops', 'disk $node failing'),
-  defineAction('d', 'Repair the disk', 'writes succeed again', 'disk $node healthy'),
+  defineAction('d', 'Repair the disk', 'writes succeed again', createRepair(/^disk (?!failed)/, 'disk $node healthy')),
   defineAction('+', 'Fast clock', 'its timeouts fire ten times too soon', 'clock $node fast'),
   defineAction('-', 'Slow clock', 'its timeouts fire ten times too late', 'clock $node slow'),
-  defineAction('=', 'Repair the clock', 'it runs at the right rate again', 'clock $node normal'),
+  defineAction('=', 'Repair the clock', 'its rate is right again', createRepair(/^clock/, 'clock $node normal')),
   defineAction('t', 'Transfer leadership', 'it becomes the leader', 'transfer $node'),
   defineAction('n', 'Snapshot', 'it compacts its log', 'snapshot $node'),
   defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),
-  defineAction('r', 'Remove the member', 'it leaves the cluster', 'remove $node'),
+  defineAction('v', 'Remove the member', 'it leaves for good; Enter confirms', 'remove $node'),
 ];
+
+/** The faults that keep a voter out of a majority, with the commands that repair them. */
+const REPAIRS = [
+  [/crashed|stopped|disk failed/, 'restart $node'],
+  [/frozen/, 'thaw $node'],
+  [/disk full/, 'disk $node healthy'],
+  [/isolated|minority|link cut|lossy/, 'heal'],
+] as const;
 
 export const STORE_CONTROLS: Controls = {
   unavailableKeys: [],
@@ -92,6 +98,49 @@ export const STORE_CONTROLS: Controls = {
 function defineAction(key: string, label: string, help: string, commands: string | KeyAction['toCommands']): KeyAction {
   if (typeof commands !== 'string') return { key, label, help, toCommands: commands };
   return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
+}
+
+/**
+ * Returns a `toCommands` function that repairs a fault, or runs `otherwise` if there is none. A selection that follows the leader
+ * moves away from a faulty node, so all nodes are searched unless the user has chosen one.
+ */
+function createRepair(fault: RegExp, repair: string, otherwise = repair): KeyAction['toCommands'] {
+  return ({ node, nodes, uiState }) => {
+    const candidates = uiState.chosenNodeId === node.id ? [node] : [node, ...nodes];
+    const faultyNode = candidates.find(({ faults }) => faults.some((each) => fault.test(each)));
+    return [(faultyNode === undefined ? otherwise : repair).replace('$node', `n${(faultyNode ?? node).id}`)];
+  };
+}
+
+export function createContext(dashboard: DashboardState): ActionContext {
+  const { nodes, selectedNodeId } = dashboard;
+  return { ...dashboard, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
+}
+
+/** Returns what a key does now, such as `thaw n2`. The label names a node only if that is not the selected one. */
+export function describeAction(action: KeyAction, context: ActionContext): string {
+  const [, verb, target] = /^(?!crash)(\w+) (n\d+)(?: [a-z]+)?$/.exec(action.toCommands(context).join()) ?? [];
+  const suffix = target === undefined || target === `n${context.node.id}` ? '' : ` ${target}`;
+  return MENU.includes(action) ? action.label + (suffix && ` of${suffix}`) : (verb ?? action.label) + suffix;
+}
+
+/** Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault. */
+export function adviseRepairs(context: ActionContext): string {
+  const voters = context.summary.leader === 0 ? listUsefulVoters(context.nodes) : [];
+  const steps = REPAIRS.flatMap(([fault, repair]) => {
+    const faultyVoters = voters.filter(({ faults }) => fault.test(faults.join()));
+    const commands = faultyVoters.map(({ id }) => repair.replace('$node', `n${id}`));
+    const hotkey = HOTKEYS.find(({ toCommands }) => commands.includes(toCommands(context).join()));
+    if (hotkey !== undefined) return `press ${hotkey.key} to ${hotkey.toCommands(context).join()}`;
+    return commands.length === 0 ? [] : `type ":${commands[0]}"`;
+  });
+  return steps.length === 0 ? '' : ` (No leader: ${steps.join(', ')}.)`;
+}
+
+/** Leaves out the voters that have lost their data. Their peers refuse them, unless no voter has data. */
+function listUsefulVoters(nodes: readonly NodeSummary[]): readonly NodeSummary[] {
+  const hasData = nodes.some(({ term }) => term > 0);
+  return nodes.filter((node) => isVoter(node) && node.role !== 'refused' && (node.term > 0 || !hasData));
 }
 
 /** Returns a `toCommands` function that applies a fault to all links from the selected node. */

@@ -10,6 +10,8 @@ export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 export interface EventText {
   readonly text: string;
   readonly tone: Tone;
+  /** Whether the event is housekeeping or repeats another one. Such events give way to those that a fault causes. */
+  readonly isRoutine?: boolean;
 }
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
@@ -51,7 +53,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
         ? createPlainText(`transfers leadership to n${detail.to}`)
         : createWarningText(`aborts the transfer to n${detail.to}`);
     case 'snapshotSaved':
-      return createPlainText(event.kind === 'flush' ? text : `takes a snapshot at index ${detail.index}`);
+      return createRoutineText(event.kind === 'flush' ? text : `takes a snapshot at index ${detail.index}`);
     case 'snapshotSent':
       return createPlainText(`sends InstallSnapshot to n${detail.to}`);
     case 'snapshotInstalled':
@@ -90,8 +92,9 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'begin':
       return createUserActionText(text);
     case 'notice':
-      // Both nodes report a refusal, and one line is enough.
-      return level <= 1 && event.kind !== 'rejectedByPeer' ? createPlainText(adaptRemedy(text)) : undefined;
+      // Both nodes report a refusal, and every peer repeats the alarm of a node that has stopped. One line is enough.
+      if (level > 1 || event.kind === 'rejectedByPeer' || event.kind === 'alarm') return undefined;
+      return event.kind === 'compaction' ? createRoutineText(text) : createPlainText(adaptRemedy(text));
     case 'term':
     case 'commit':
       return undefined;
@@ -161,4 +164,5 @@ const createGoodText = (text: string): EventText => ({ text, tone: 'good' });
 const createWarningText = (text: string): EventText => ({ text, tone: 'warning' });
 const createBadText = (text: string): EventText => ({ text, tone: 'bad' });
 const createUserActionText = (text: string): EventText => ({ text, tone: 'action' });
+const createRoutineText = (text: string): EventText => ({ text, tone: 'plain', isRoutine: true });
 const createPlainText = (text: string): EventText => ({ text, tone: 'plain' });

@@ -3,12 +3,16 @@
  * the commands to run.
  */
 import type { Key as InkKey } from 'ink';
-import { at } from '../../lib/assert.ts';
-import { type KeyAction, HOTKEYS, MENU, type ActionContext, TIME_KEYS } from './actions.ts';
+import { type KeyAction, HOTKEYS, MENU, type ActionContext, createContext, TIME_KEYS } from './actions.ts';
 import type { UiState, DashboardState } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
+import { countEventsToBottom } from './timeline.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
+const PAGE_KEYS: Readonly<Record<string, UiState['page']>> = { return: 'details', m: 'menu', e: 'events', '?': 'help' };
+/** This many events fit on the smallest page, even if each takes two lines. */
+const PAGE_EVENTS = 6;
+const EVENT_STEPS: Readonly<Record<string, number>> = { pageUp: -1, pageDown: 1, home: -Infinity, end: Infinity };
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
 interface KeyResult extends Partial<UiState> {
@@ -75,8 +79,8 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
 
 /** Returns the effect of a key press. `key` is one of the strings that {@link splitKeys} returns. */
 export function handleKey(key: string, dashboard: DashboardState): KeyResult {
-  const { uiState, nodes, selectedNodeId } = dashboard;
-  const context = { ...dashboard, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
+  const { uiState } = dashboard;
+  const context = createContext(dashboard);
   if (key === 'ctrl+c') return { shouldQuit: true };
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
@@ -87,6 +91,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
     return createWarningResult('This key does nothing here. Press ? for the list of keys.');
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
+  const eventStep = uiState.page === 'events' ? EVENT_STEPS[key] : undefined;
+  if (eventStep !== undefined) return scrollEvents(eventStep, dashboard);
   return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
 }
 
@@ -134,16 +140,23 @@ function startAction({ toCommands }: KeyAction, context: ActionContext): KeyResu
   const commands = toCommands(context);
   if (commands.length === 0)
     return createWarningResult('A single node has no links. Press m, then a, to add a member.');
-  // If the commands name the selected node, that node stays selected, so that the next key can undo the action.
-  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
-  return { commands, ...(isAboutNode ? { chosenNodeId: context.node.id } : {}) };
+  // A removal cannot be undone, so its key only types the command, and the user confirms it with Enter.
+  const text = commands.join();
+  return text.startsWith('remove') ? { input: { kind: 'command', text } } : { commands };
+}
+
+function scrollEvents(step: number, dashboard: DashboardState): KeyResult {
+  const { events } = dashboard;
+  const oldCount = countEventsToBottom(dashboard);
+  const count = Math.min(events.length, Math.max(PAGE_EVENTS, oldCount + step * PAGE_EVENTS));
+  if (count === oldCount) return createWarningResult('There are no more events in this direction.');
+  return { bottomEvent: count === events.length ? undefined : events[count - 1] };
 }
 
 function handleNavigationKey(key: string, context: ActionContext): KeyResult | undefined {
   const { node, nodes, keyspace, uiState, tour } = context;
-  const togglePage = (page: UiState['page']): KeyResult => ({
-    page: uiState.page === page ? undefined : page,
-  });
+  const page = PAGE_KEYS[key];
+  if (page !== undefined) return { page: uiState.page === page ? undefined : page, bottomEvent: undefined };
   const select = (id: number | undefined): KeyResult =>
     id === uiState.chosenNodeId
       ? createWarningResult(
@@ -156,7 +169,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       : select(nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id);
   const pageSize = Math.max(1, keyspace.rows.length);
   const scrollTo = (position: number): KeyResult => {
-    if (uiState.page !== undefined) return createWarningResult('Only the list of keys scrolls. Esc returns to it.');
+    if (uiState.page !== undefined) return createWarningResult('This page does not scroll. Esc closes it.');
     const scrollOffset = Math.max(0, Math.min(position, keyspace.matchCount - pageSize));
     return scrollOffset === uiState.scrollOffset
       ? createWarningResult('There are no more keys in this direction.')
@@ -180,17 +193,11 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       return scrollTo(0);
     case 'end':
       return scrollTo(Infinity);
-    case 'return':
-      return togglePage('details');
     case 't':
       return {
         tourAction: tour !== undefined && uiState.page === undefined ? 'turnPage' : 'open',
         page: undefined,
       };
-    case 'm':
-      return togglePage('menu');
-    case '?':
-      return togglePage('help');
     case 'escape':
       if (uiState.page !== undefined) return { page: undefined };
       if (tour === undefined && uiState.filter === '' && uiState.scrollOffset === 0)

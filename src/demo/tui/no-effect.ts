@@ -20,7 +20,7 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   const node = 'node' in action ? findNode(view, action.node) : undefined;
   const { nodes, links } = view;
   if (action.kind === 'crash' && node?.state === 'crashed')
-    return `n${node.id} is already down. Restart it, or select the leader with l`;
+    return `n${node.id} is already down. Restart it, or choose another node`;
   if (action.kind === 'restart' && node?.state === 'starting') return `n${node.id} is already starting`;
   if (action.kind === 'wipe' && node?.state === 'crashed' && node.status === undefined)
     return `n${node.id} has no data`;

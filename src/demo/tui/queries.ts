@@ -25,6 +25,11 @@ export function isFollowingLeader(view: ClusterView, { id, state, status }: Node
   return status.raft.leader === view.leader && status.raft.term === view.term && !leader.local.silentPeers.includes(id);
 }
 
+/** A node that reports `full` without a full disk is only above its quota, and still votes and appends. */
+export function canWriteLog({ status, hardware }: NodeView): boolean {
+  return status?.storage !== 'failed' && status?.storage !== 'exhausted' && hardware.disk !== 'full';
+}
+
 /** Whether a node is a voter, which during joint consensus includes the voters of both configurations. */
 export function isVoter({ memberRole }: Pick<NodeView, 'memberRole'>): boolean {
   return memberRole !== 'none' && !isLearner(memberRole);

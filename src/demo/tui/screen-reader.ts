@@ -10,7 +10,7 @@ import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { Outcomes } from './outcomes.ts';
 import { findNode } from './queries.ts';
-import { describeRefusal, summarizeNodes } from './dashboard-state.ts';
+import { describeRefusal, describeViolation, summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;
@@ -118,7 +118,8 @@ function describePage(page: TourPage | undefined): string | undefined {
   return `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
 }
 
-function describeStatus({ cluster, summary }: Executor): readonly string[] {
+function describeStatus(executor: Executor): readonly string[] {
+  const { cluster, summary } = executor;
   const view = cluster.view();
   const { leader, time } = view;
   const summaries = summarizeNodes(view);
@@ -134,6 +135,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
     ...nodes,
     ...[describeRefusal(summaries, view.quorum) ?? []].flat(),
     `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
+    ...[describeViolation(executor) ?? []].flat(),
   ];
 }
 

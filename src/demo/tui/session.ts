@@ -1,6 +1,7 @@
 /** Connects the dashboard to a cluster. It turns key presses into commands, executes them, and publishes the state to draw. */
 import { isDeepStrictEqual } from 'node:util';
 import { at } from '../../lib/assert.ts';
+import { LOAD_RATES } from './actions.ts';
 import type { UiState, DashboardState } from './dashboard-state.ts';
 import type { Tone } from './event-text.ts';
 import { handleKey } from './keys.ts';
@@ -9,6 +10,9 @@ import { makePrintable } from './text.ts';
 
 /** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
 const PUBLISH_INTERVAL_MS = 250;
+/** A healthy cluster is calm once it has had only routine events for this long. Only every fourth frame of it is drawn. */
+const CALM_AFTER_MS = 3000;
+const CALM_SKIPPED_FRAMES = 3;
 /** The cluster may have no event for these actions. */
 const EVENTLESS_ACTION_KINDS: ReadonlySet<string> = new Set(['workload', 'reset', 'expire', 'message']);
 
@@ -23,6 +27,9 @@ export class DashboardSession {
   #dashboard: DashboardState;
   #listener: (() => void) | undefined;
   #keyspaceRowCount = 1;
+  #skippedFrameCount = 0;
+  /** The situation of the cluster when the notice was given. */
+  #noticeSituation = { leader: 0, faults: '' };
 
   constructor(source: DashboardSource, onQuit: () => void) {
     this.#source = source;
@@ -46,6 +53,7 @@ export class DashboardSession {
         this.#uiState.input === undefined ? this.#buildState() : { ...this.#dashboard, uiState: this.#uiState };
       const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, dashboard);
       this.#uiState = { ...this.#uiState, notice: undefined, ...changes };
+      if (changes.notice !== undefined) this.#showNotice(changes.notice.text, changes.notice.tone);
       if (shouldQuit === true) return this.#onQuit();
       if (tourAction !== undefined) this.#source.tour?.[tourAction]();
       for (const command of commands ?? []) void this.run(command);
@@ -55,15 +63,20 @@ export class DashboardSession {
 
   /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
+    let hasWaited = false;
     const outcome = await this.#source.run(command, (reason) => {
+      hasWaited = true;
       if (reason === undefined) return this.#showNotice(`${command} …`, 'muted');
       const text = `${command} ${reason}`;
       this.#addEvent(text, 'warning');
       this.#showNotice(text, 'warning');
     });
+    if (this.#uiState.notice?.text === makePrintable(`${command} …`))
+      this.#uiState = { ...this.#uiState, notice: undefined };
     if ('failure' in outcome) {
-      const remedy = this.#source.read().summary.leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
-      this.#showNotice(outcome.failure + remedy, 'bad');
+      // The notice does not last, but what became of a request must remain readable.
+      if (hasWaited) this.#addEvent(outcome.failure, 'bad');
+      this.#showNotice(outcome.failure, 'bad');
     } else if (outcome.action.kind === 'share') {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
@@ -94,6 +107,8 @@ export class DashboardSession {
 
   #showNotice(text: string, tone: Tone): void {
     this.#uiState = { ...this.#uiState, notice: { text: makePrintable(text), tone } };
+    const { summary, nodes } = this.#source.read();
+    this.#noticeSituation = { leader: summary.leader, faults: formatFaults(nodes) };
   }
 
   #addEvent(text: string, tone: Tone): void {
@@ -105,10 +120,23 @@ export class DashboardSession {
    * frame. A slow replica delays only one frame.
    */
   async #tick(): Promise<void> {
+    if (this.#isCalm() && this.#skippedFrameCount++ < CALM_SKIPPED_FRAMES) return;
+    this.#skippedFrameCount = 0;
     await this.#readKeyspace();
     this.#publish();
     // The next interval begins once React has drawn the frame, so that a slow machine has time left for the cluster.
     queueMicrotask(() => this.#timer.refresh());
+  }
+
+  /** Virtual time, election timers and a raised load are there to be watched, and the tour must see every view. */
+  #isCalm(): boolean {
+    const { atMs, summary } = this.#source.read();
+    const lastEvent = this.#source.timeline.listEvents(atMs).findLast(({ isRoutine }) => isRoutine !== true);
+    const isWatched = summary.time !== undefined || (summary.baseDelayMs ?? 0) > 0 || summary.loadRate > LOAD_RATES[0];
+    const isHealthy = summary.health === 'HEALTHY' && this.#dashboard.summary.health === 'HEALTHY';
+    return (
+      isHealthy && !isWatched && this.#dashboard.tour === undefined && atMs - (lastEvent?.atMs ?? 0) > CALM_AFTER_MS
+    );
   }
 
   async #readKeyspace(): Promise<void> {
@@ -137,6 +165,12 @@ export class DashboardSession {
   #buildState(): DashboardState {
     const { atMs, summary, nodes, keyspace } = this.#source.read();
     const { controls, timeline, tour } = this.#source;
+    const { leader, faults } = this.#noticeSituation;
+    // A failure often arrives just before the view that lacks the leader, so only the end of the election counts as a change.
+    if (summary.leader === 0) this.#noticeSituation.leader = 0;
+    const hasChanged = faults !== formatFaults(nodes) || (summary.leader !== 0 && summary.leader !== leader);
+    const tone = this.#uiState.notice?.tone;
+    if (hasChanged && (tone === 'bad' || tone === 'warning')) this.#uiState = { ...this.#uiState, notice: undefined };
     const uiState = this.#uiState;
     const selectedNodeId =
       [uiState.chosenNodeId, summary.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
@@ -154,4 +188,9 @@ export class DashboardSession {
       inspectedNode: uiState.page === 'details' ? this.#source.inspect?.(selectedNodeId) : undefined,
     };
   }
+}
+
+/** Lists the faults of all nodes. The lack of contact is left out, because it only follows from who leads. */
+function formatFaults(nodes: DashboardState['nodes']): string {
+  return nodes.map(({ id, faults }) => `n${id} ${faults.filter((fault) => fault !== 'no contact').join()}`).join();
 }

@@ -1,12 +1,20 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
 import type { ClusterViewWithTime } from '../../sim/time-travel/view.ts';
-import type { EventLine } from './dashboard-state.ts';
+import type { DashboardState, EventLine } from './dashboard-state.ts';
 import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
-/** `listEvents` returns at most this many events, which is more than fit on a screen. */
-const EVENTS_SHOWN_MAX = 100;
+/** If the timeline is full and has more routine events than this, one of them is discarded instead of the oldest event. */
+const ROUTINE_EVENTS_MAX = 100;
+/** A plain event is an echo if another one had the same text within this time. */
+const ECHO_MS = 2000;
+
+/** Returns the number of events up to the bottom of the page of events. The event at the bottom may have been discarded. */
+export function countEventsToBottom({ events, uiState: { bottomEvent } }: DashboardState): number {
+  if (bottomEvent === undefined) return events.length;
+  return events.indexOf(bottomEvent) + 1 || events.filter(({ atMs }) => atMs <= bottomEvent.atMs).length;
+}
 
 /** After these events, a simulated run continues from an earlier moment and its later events are discarded. */
 export const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
@@ -21,9 +29,14 @@ export class Timeline {
   readonly #revisionBySecond = new Map<number, number>();
 
   addEvent(event: EventLine): void {
-    const events = [...this.#events, { ...event, text: makePrintable(event.text) }];
+    const text = makePrintable(event.text);
+    const isEcho = this.#events.some((other) => other.text === text && Math.abs(event.atMs - other.atMs) < ECHO_MS);
+    const isRoutine = event.isRoutine === true || (isEcho && event.tone === 'plain');
     // Nodes report their events with a delay, so events can arrive out of order.
-    this.#events = events.toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
+    const events = [...this.#events, { ...event, text, isRoutine }].toSorted((a, b) => a.atMs - b.atMs);
+    const routineEvents = events.filter((each) => each.isRoutine === true);
+    const [oldest] = routineEvents.length > ROUTINE_EVENTS_MAX ? routineEvents : events;
+    this.#events = events.length > EVENTS_MAX ? events.filter((each) => each !== oldest) : events;
   }
 
   addView({ atMs, nodes, time }: ClusterViewWithTime): void {
@@ -49,7 +62,7 @@ export class Timeline {
   }
 
   listEvents(untilMs: number): readonly EventLine[] {
-    return this.#events.filter(({ atMs }) => atMs <= untilMs).slice(-EVENTS_SHOWN_MAX);
+    return this.#events.filter(({ atMs }) => atMs <= untilMs);
   }
 
   /**

@@ -65,7 +65,7 @@ export function findFaultPrompt(
   const wipedNode = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
-  for (const { id, state, hardware } of listVoters(view).filter((node) => node.id !== wipedNode?.id)) {
+  for (const { id, state, hardware, status } of listVoters(view).filter((node) => node.id !== wipedNode?.id)) {
     if (hardware.disk !== 'healthy')
       return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
     if (hardware.clock !== 'normal')
@@ -74,6 +74,8 @@ export function findFaultPrompt(
         command: `clock n${id} normal`,
       };
     if (state === 'frozen') return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
+    if (state === 'running' && status?.storage === 'failed')
+      return createNodePrompt(`n${id} has stopped after a failed write. Restart it.`, `restart n${id}`, id, 'r');
     if ((state === 'crashed' || state === 'stopped') && !nodesAllowedDown.some((node) => node.id === id))
       return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
   }

@@ -20,7 +20,10 @@ export function expectWellFormed(frame: string, { width, height }: typeof SMALL_
   const panels = lines.slice(lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)));
   for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
-  for (const { key, label } of HOTKEYS) expect(frame).toContain(`${key} ${label}`);
+  const keys = HOTKEYS.map(({ key }) => key).filter((key) => key !== 'x' || !frame.includes('Menu for'));
+  expect(frame).toMatch(
+    new RegExp(`^ ${keys.map((key) => `${key} [a-z]+( n\\d+)? +`).join('')}(on|target) n\\d+$`, 'm'),
+  );
 }
 
 /** Checks each page of the dashboard at each terminal size, while the cluster has faults. */

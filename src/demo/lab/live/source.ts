@@ -8,7 +8,13 @@ import { parseCommand } from '../../../sim/script/commands.ts';
 import { LOAD_KEYS } from '../../../sim/script/workload.ts';
 import { STORE_CONTROLS, TIME_KEYS } from '../../tui/actions.ts';
 import type { CommandOutcome } from '../../tui/command-runner.ts';
-import type { ClusterSummary, Controls, EventLine, NodeSummary } from '../../tui/dashboard-state.ts';
+import {
+  type ClusterSummary,
+  type Controls,
+  countUpVoters,
+  type EventLine,
+  type NodeSummary,
+} from '../../tui/dashboard-state.ts';
 import { type IncidentState, observeIncident } from '../../tui/incident.ts';
 import type { KeyspaceView, KeyspaceWindow } from '../../tui/keyspace.ts';
 import type { DashboardSource } from '../../tui/source.ts';
@@ -54,7 +60,8 @@ export class LiveSource implements DashboardSource {
     this.timeline.addRevision(atMs, this.cluster.view.committedCount);
     this.#observeIncident();
     const nodes = this.cluster.view.nodes.map((node) => this.#summarizeNode(node));
-    return { atMs, nodes, summary: this.#summarizeCluster(), keyspace: this.#buildKeyspace() };
+    const summary = this.#summarizeCluster(countUpVoters(nodes, this.cluster.network.faultyLinks));
+    return { atMs, nodes, summary, keyspace: this.#buildKeyspace() };
   }
 
   updateKeyspace(window: KeyspaceWindow): void {
@@ -136,19 +143,19 @@ export class LiveSource implements DashboardSource {
       this.#incidentState = observeIncident(this.#incidentState, observation, () => ({ text: '', tone: 'plain' }));
   }
 
-  #summarizeCluster(): ClusterSummary {
+  #summarizeCluster(upCount: number): ClusterSummary {
     const { nodes, leader, committedCount, violation } = this.cluster.view;
     const term = nodes[leader - 1]?.currentTerm ?? Math.max(...nodes.map(({ currentTerm }) => currentTerm));
     const runningNodes = nodes.filter(({ status }) => status === 'running');
     const followers = runningNodes.filter(({ role, currentTerm }) => role === 'follower' && currentTerm === term);
-    const isHealthy = nodes[leader - 1]?.status === 'running' && followers.length === nodes.length - 1;
+    const isHealthy = upCount === nodes.length && followers.length === nodes.length - 1;
     const idleAlert = term === 0 && nodes.every(({ timerCount }) => timerCount === 0) ? IDLE_ALERT : undefined;
     return {
       title: { wide: `your ${this.#fileName} · real threads over MessageChannel`, narrow: this.#fileName },
       health: leader === 0 ? 'NO LEADER' : isHealthy ? 'HEALTHY' : 'DEGRADED',
       leader,
       term,
-      runningCount: runningNodes.length,
+      upCount,
       quorum: Math.floor(nodes.length / 2) + 1,
       acknowledgedCount: committedCount,
       countLabel: { wide: 'commands applied', narrow: 'applied' },
@@ -169,12 +176,18 @@ export class LiveSource implements DashboardSource {
     const { id, status, role, currentTerm, votedFor } = node;
     const group = view.nodes.filter((other) => network.getGroupName(other.id) === network.getGroupName(id));
     const networkFault = network.isIsolated(id) ? 'isolated' : 2 * group.length < view.nodes.length && 'minority';
+    const peerIds = group.flatMap((other) => (network.isIsolated(other.id) ? [] : other.id));
+    const isLinkCut = network.faultyLinks.some(
+      ({ from, to, blocked }) => from === id && blocked && peerIds.includes(to),
+    );
     return {
       ...node,
       role: status === 'crashed' ? 'down' : role,
       state: status,
       memberRole: 'voter',
-      faults: [status !== 'running' && status, networkFault].filter((fault) => fault !== false),
+      faults: [status !== 'running' && status, networkFault || (isLinkCut && 'link cut')].filter(
+        (fault) => fault !== false,
+      ),
       term: currentTerm,
       votedFor: votedFor ?? 0,
       firstIndex: 1,

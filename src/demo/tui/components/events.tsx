@@ -2,12 +2,19 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { alignLeft, alignRight, wrap } from '../text.ts';
+import { countEventsToBottom } from '../timeline.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
-/** The panel of events. A long event takes two lines. */
+/** The panel of events shows a routine event only while it is the newest event. The page shows all. A long event takes two lines. */
 export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const rowCount = size.height - 2;
-  const latestEvents = dashboard.events.slice(-rowCount);
+  const { events, uiState } = dashboard;
+  const isPage = uiState.page === 'events';
+  const count = isPage ? countEventsToBottom(dashboard) : events.length;
+  const latestEvents = events
+    .filter(({ isRoutine }, i) => (isPage ? i < count : isRoutine !== true || i === count - 1))
+    .slice(-rowCount);
+  const note = isPage ? `${count} of ${events.length} · PgUp PgDn · Esc close` : 'e all';
   const timeWidth = Math.max(4, ...latestEvents.map(({ atMs }) => formatSeconds(atMs).length));
   const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;
   const lines = latestEvents.flatMap(({ atMs, node, text, tone }) => {
@@ -17,7 +24,7 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
     );
   });
   return (
-    <Panel title="Events" {...size}>
+    <Panel title="Events" note={<Muted>{note}</Muted>} {...size}>
       {lines.slice(-rowCount).map(({ time, source, line, tone }, row) => (
         <Box key={row}>
           <Muted>{alignRight(time, timeWidth)}</Muted>

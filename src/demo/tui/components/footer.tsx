@@ -1,7 +1,7 @@
 /** The lines at the bottom of the screen. They show a notice, the hotkeys, and either the navigation keys or the user's input. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
+import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU, TIME_KEYS } from '../actions.ts';
 import type { DashboardState, UiState } from '../dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
@@ -20,7 +20,11 @@ const NAVIGATION_KEYS: readonly Hint[] = [
 ];
 
 export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
-  return wrapNotice(dashboard, width).length + (dashboard.summary.time === undefined ? 2 : 3);
+  return (
+    wrapAlert(dashboard, width).length +
+    wrapNotice(dashboard, width).length +
+    (dashboard.summary.time === undefined ? 2 : 3)
+  );
 }
 
 /** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
@@ -29,15 +33,22 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const { input, notice } = uiState;
   const { time } = summary;
   const gap = width >= 100 ? '    ' : '  ';
-  const navigationKeys = NAVIGATION_KEYS.filter(({ key }) => !controls.unavailableKeys.includes(key));
+  // While the menu is open, its items take the keys that they share with other actions.
+  const isAvailable = ({ key }: Hint): boolean =>
+    !controls.unavailableKeys.includes(key) && !(uiState.page === 'menu' && MENU.some((item) => item.key === key));
+  const navigationKeys = NAVIGATION_KEYS.filter(isAvailable);
+  const context = createContext(dashboard);
+  const hotkeys = HOTKEYS.filter(isAvailable).map((each) => ({ ...each, label: describeAction(each, context) }));
+  const hotkeyGap = hotkeys.filter(({ label }) => label.includes(' ')).length > 1 ? gap.slice(gap.length / 2) : gap;
   const timeKeys = TIME_KEYS.map((hint) =>
     hint.key === ' ' ? { key: 'Space', label: time?.isRunning === true ? 'pause' : 'run  ' } : hint,
   );
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
+      <Lines lines={wrapAlert(dashboard, width)} tone="bad" bold />
       <Lines lines={wrapNotice(dashboard, width)} tone={notice?.tone ?? 'bad'} bold />
       <SpaceBetween>
-        {drawHints(HOTKEYS, gap)}
+        {drawHints(hotkeys, hotkeyGap)}
         <Span>
           <Muted>{width >= 100 ? 'target ' : 'on '}</Muted>
           <Accent>n{selectedNodeId}</Accent>
@@ -79,8 +90,15 @@ function drawPrompt({ kind, text }: NonNullable<UiState['input']>, commandHint: 
   );
 }
 
-/** Without a notice, its place shows the cluster's alert. */
-function wrapNotice({ uiState, summary }: DashboardState, width: number): readonly string[] {
-  const text = uiState.notice?.text ?? summary.alert;
-  return text === undefined ? [] : wrap(text, width - 2, 3);
+/** A notice takes the place of the cluster's alert, unless the alert is the evidence for a red verdict. */
+function wrapAlert({ uiState, summary: { alert, verdict } }: DashboardState, width: number): readonly string[] {
+  const isHidden = uiState.notice !== undefined && verdict.tone !== 'bad';
+  return alert === undefined || isHidden ? [] : wrap(alert, width - 2, 3);
+}
+
+/** A failure is followed by advice, which is derived anew for each frame. */
+function wrapNotice(dashboard: DashboardState, width: number): readonly string[] {
+  const { notice } = dashboard.uiState;
+  const advice = notice?.tone === 'bad' ? adviseRepairs(createContext(dashboard)) : '';
+  return notice === undefined ? [] : wrap(notice.text + advice, width - 2, 3);
 }

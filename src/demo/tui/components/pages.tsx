@@ -1,7 +1,7 @@
 /** The menu and the help, which cover the panels while they are open. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { HOTKEYS, MENU } from '../actions.ts';
+import { createContext, describeAction, HOTKEYS, MENU } from '../actions.ts';
 import type { HelpRow } from '../dashboard-state.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import { alignLeft } from '../text.ts';
@@ -9,7 +9,8 @@ import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /** The menu lists the faults and membership changes that have no hotkey. */
 export function Menu({ dashboard, ...size }: FixedSizeProps): ReactNode {
-  const rows = MENU.map(({ key, label, help }): HelpRow => [key, alignLeft(label, 22) + help]);
+  const context = createContext(dashboard);
+  const rows = MENU.map((item): HelpRow => [item.key, alignLeft(describeAction(item, context), 25) + item.help]);
   return (
     <Panel
       title={`Menu for n${dashboard.selectedNodeId}`}
@@ -29,6 +30,7 @@ const KEY_HELP: readonly HelpRow[] = [
   ['Enter', 'show the state of the node'],
   ['/', 'filter the keyspace'],
   ['PgUp/Dn', 'scroll keys; also Home, End'],
+  ['e', 'scroll through all events'],
   ['m', 'menu of faults and members'],
 ];
 

@@ -95,8 +95,21 @@ function* compareHeader(
   }
   if (committed === undefined) return;
   const members = [...committed.voters, ...committed.learners];
-  const upCount = members.filter((id) => getStatus(id) !== undefined).length;
-  yield compare('members', 'up', `${header.upCount}/${header.memberCount}`, `${upCount}/${members.length}`);
+  const ableVoters = committed.voters.filter(
+    (id) =>
+      getStatus(id) !== undefined &&
+      getStatus(id)?.storage !== 'failed' &&
+      !nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`))),
+  );
+  yield compare('members', 'the number of voters', header.memberCount, committed.voters.length);
+  // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower the count.
+  if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join())))
+    yield check(
+      'members',
+      header.upCount <= ableVoters.length,
+      `up ${header.upCount}, but ${ableVoters.length} can vote`,
+    );
+  else yield compare('members', 'up', header.upCount, ableVoters.length);
   if (!committed.isJoint)
     yield compare('members', 'the quorum', header.quorum, Math.floor(committed.voters.length / 2) + 1);
   const isFollowing = (id: number): boolean => {

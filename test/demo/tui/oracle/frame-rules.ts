@@ -26,15 +26,8 @@ export interface Frame extends DashboardState {
 const headerCache = new Map<string, HeaderLine>();
 
 export function readFrame(dashboard: DashboardState): Frame {
-  const { health, leader, term, runningCount, quorum } = dashboard.summary;
-  const key = JSON.stringify([
-    health,
-    leader,
-    term,
-    runningCount,
-    quorum,
-    dashboard.nodes.map((node) => node.memberRole),
-  ]);
+  const { health, leader, term, upCount, quorum } = dashboard.summary;
+  const key = JSON.stringify([health, leader, term, upCount, quorum, dashboard.nodes.map((node) => node.memberRole)]);
   const header = headerCache.get(key) ?? readHeader(dashboard);
   headerCache.set(key, header);
   return { ...dashboard, header };

@@ -32,7 +32,12 @@ export function listInputs(screen: DashboardState): readonly Input[] {
     ...MENU.map(({ key, label }): Input => ({
       name: `menu ${label}`,
       isEffective: true,
-      chooseKeys: (current, random) => [...chooseSelection(current, random), 'm', key],
+      chooseKeys: (current, random) => [
+        ...chooseSelection(current, random),
+        'm',
+        key,
+        ...(key === 'v' ? ['return'] : []),
+      ],
     })),
     ...COMMANDS.map((command): Input => ({
       name: `:${command.syntax}`,
