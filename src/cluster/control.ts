@@ -12,7 +12,7 @@ import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 /** The settings of a node's client port. */
-export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits'> {
+export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits' | 'onFirstClient'> {
   /** The address that is advertised to clients. */
   readonly clientAddress: string;
 }

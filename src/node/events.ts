@@ -70,6 +70,9 @@ export type NodeEventDetail =
 
 export const NOTICE = { kind: 'notice' } as const;
 
+/** The first connection to a node's client port since the port was opened. It shows that another program uses the cluster. */
+export const FIRST_CLIENT_EVENT = { level: 2, kind: 'firstClient', text: 'accepts its first client' } as const;
+
 /** An event, both as data and as a sentence. The text is not sanitized. */
 export interface NodeEvent {
   /** The time on the node's monotonic clock. */

@@ -33,6 +33,8 @@ export interface ServerSettings {
   readonly probes?: Address | readonly Address[];
   /** Overrides some of {@link SERVER_LIMITS}. */
   readonly limits?: Partial<ServerLimits>;
+  /** Called when the first client connects, before it has sent anything. */
+  readonly onFirstClient?: () => void;
 }
 
 const BACKLOG = 1024;
@@ -102,6 +104,7 @@ export class NodeServer {
       nowMs: () => this.#nowMs,
     };
     server.on('connection', (socket) => this.#accept(socket));
+    server.once('connection', () => options.onFirstClient?.());
     const shortestMs = Math.min(limits.idleMs, limits.partialRequestMs, limits.writeStallMs, limits.lingerMs);
     this.#sweepMs = Math.max(5, Math.min(SWEEP_MS_MAX, shortestMs / 4));
     this.#sweepTimer = setInterval(() => this.#sweep(), this.#sweepMs);

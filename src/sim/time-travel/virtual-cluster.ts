@@ -7,6 +7,7 @@ import type { StoreClient } from '../../client/store-client.ts';
 import { assert } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { NodeService, Request } from '../../net/protocol.ts';
+import { FIRST_CLIENT_EVENT } from '../../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
 import type { Node } from '../../node/node.ts';
 import type { MutantRegistry, HostResult } from '../engine/host.ts';
@@ -446,6 +447,7 @@ export class VirtualCluster implements InteractiveCluster {
       cluster: this.#data.identity.clusterName,
       getNodeSummary: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
+      onFirstClient: (node) => this.#log({ ...FIRST_CLIENT_EVENT, atMs: this.time.nowMs(), node }),
     });
     const { portNotice } = this.#nodes.servers;
     if (portNotice !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: portNotice });

@@ -24,6 +24,7 @@ interface VirtualServersOptions {
   /** Returns undefined while the node is down. */
   readonly getNodeSummary: (id: number) => NodeSummary | undefined;
   readonly onClientRequest: ClientRequestListener;
+  readonly onFirstClient: (id: number) => void;
 }
 
 export class VirtualServers {
@@ -99,7 +100,8 @@ export class VirtualServers {
     const address = defined(this.#ports.get(id), 'port of a server');
     const service = createService(id, this.#options, this.#addresses);
     this.#ports.release(id);
-    const server = await NodeServer.listen({ ...address, service, limits: SERVER_LIMITS });
+    const onFirstClient = (): void => this.#options.onFirstClient(id);
+    const server = await NodeServer.listen({ ...address, service, limits: SERVER_LIMITS, onFirstClient });
     this.#servers.set(id, server);
     this.#addresses.set(id, address.clientAddress);
   }
