@@ -2,6 +2,7 @@
 import { closeSync, fstatSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import type { Context, StopSignal } from './command.ts';
+import { isInBackground } from '../demo/tui/job-control.ts';
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { EXIT } from './failure.ts';
@@ -41,6 +42,7 @@ function createProcessContext(): Context {
     err: new CliOutput(createSink(process.stderr, 2), isStartedByNpm),
     env: process.env,
     isStdinTty: isatty(0),
+    isInBackground,
     readStdin: (bytesMax) => readAll(process.stdin, bytesMax),
     watchSignals: () => watchSignals(signals),
   };

@@ -51,6 +51,7 @@ export interface FakeContext extends Context {
 
 export interface FakeContextOptions {
   readonly isTty?: boolean;
+  readonly isInBackground?: boolean;
   readonly env?: Record<string, string>;
   readonly stdin?: string | Uint8Array;
 }
@@ -82,6 +83,7 @@ export function createFakeContext(options: FakeContextOptions): FakeContext {
     err: new CliOutput(errSink),
     env: options.env ?? {},
     isStdinTty: options.isTty === true,
+    isInBackground: () => options.isInBackground === true,
     readStdin: (bytesMax) => readAll(splitIntoChunks(Buffer.from(options.stdin ?? '')), bytesMax),
     watchSignals: () => ({ stopped: new Promise(() => {}), isStopped: false, release: () => {} }),
   };

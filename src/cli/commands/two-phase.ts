@@ -142,7 +142,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   async #printAndWaitForEnter(text: string, isLast = false): Promise<void> {
     const { out, isStdinTty } = this.#context;
     for (const line of [...text.split('\n'), '']) out.line(line);
-    if (!out.isTty || !isStdinTty || isLast || process.stdin.readableEnded) return;
+    if (!out.isTty || !isStdinTty || isLast || process.stdin.readableEnded || this.#context.isInBackground()) return;
     out.write('› Enter ');
     process.stdin.resume();
     await new Promise((resolve) => void process.stdin.once('data', resolve).once('end', resolve));

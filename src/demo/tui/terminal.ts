@@ -4,6 +4,7 @@
  */
 import { Console } from 'node:console';
 import { isatty } from 'node:tty';
+import { isInBackground } from './job-control.ts';
 import { type Size, SIZE_MIN } from './layout.ts';
 import { FILLER } from './text.ts';
 
@@ -16,6 +17,8 @@ const CTRL_Z = '\u001a';
 /** The exit code after an uncaught exception (EX_SOFTWARE of sysexits.h). */
 const EXIT_INTERNAL = 70;
 const HANG_UP_CHECK_MS = 500;
+/** A job that is continued in the background runs this long, so that it can handle a pending signal, before it stops again. */
+const BACKGROUND_MS = 200;
 const HELD_CHARACTERS_MAX = 65_536;
 
 /**
@@ -98,6 +101,9 @@ export function watchHangUp(onHangUp: () => void): () => void {
 /** Keeps the terminal on the alternate screen from construction until {@link close} is called. */
 class AlternateScreen {
   readonly #cleanups: (() => void)[] = [];
+  /** Set while a suspended process has left the terminal to the shell. */
+  #suspension: { readonly wasRaw: boolean; readonly write: typeof process.stdout.write } | undefined;
+  #suspendTimer: NodeJS.Timeout | undefined;
 
   constructor() {
     const { stdin, stdout, stderr } = process;
@@ -111,7 +117,11 @@ class AlternateScreen {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
       // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have written to it,
       // so the screen is reset.
-      this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE));
+      this.#listen(process, 'SIGCONT', () => {
+        if (this.#suspension === undefined) this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE);
+      });
+      for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
+        this.#listen(process, signal, () => clearTimeout(this.#suspendTimer));
       // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away from Ink.
       stdin.pause();
       // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.
@@ -138,6 +148,12 @@ class AlternateScreen {
   /** Restores the terminal, and removes all listeners. */
   close(): void {
     this.#restoreTerminal();
+    clearTimeout(this.#suspendTimer);
+    if (this.#suspension !== undefined) {
+      process.stdout.write = this.#suspension.write;
+      // Reading what the user types for the shell would stop the process (SIGTTIN) while it shuts down.
+      process.stdin.destroy();
+    }
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
 
@@ -164,12 +180,21 @@ class AlternateScreen {
    * process.
    */
   #suspend(pid: number): void {
-    const wasRaw = process.stdin.isRaw;
+    const { stdin, stdout } = process;
+    const suspension = (this.#suspension ??= { wasRaw: stdin.isRaw, write: stdout.write.bind(stdout) });
     this.#restoreTerminal();
+    stdout.write = (): boolean => true;
     process.off('SIGTSTP', this.#onStopSignal);
     process.kill(pid, 'SIGTSTP');
     process.on('SIGTSTP', this.#onStopSignal);
-    this.#reenter(wasRaw, ENTER_SEQUENCE);
+    const resume = (): void => {
+      this.#suspension = undefined;
+      stdout.write = suspension.write;
+      this.#reenter(suspension.wasRaw, ENTER_SEQUENCE);
+    };
+    // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled SIGTERM.
+    if (!isInBackground()) return resume();
+    this.#suspendTimer = setTimeout(() => (isInBackground() ? this.#suspend(pid) : resume()), BACKGROUND_MS);
   }
 
   #exitWithError(error: unknown): never {
