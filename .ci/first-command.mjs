@@ -22,8 +22,8 @@ async function checkFirstCommand(options) {
   demo.stderr.setEncoding('utf8').on('data', (text) => (stderr += text));
   try {
     const deadlineMs = Date.now() + TIMEOUT_MS;
-    while (!/leader in term/.test(stdout)) {
-      assert(demo.exitCode === null && Date.now() < deadlineMs, `No leader in:\n${stderr}${stdout}`);
+    while (!/Leader n\d crashed.*took over/.test(stdout)) {
+      assert(demo.exitCode === null && Date.now() < deadlineMs, `No outcome of a crash in:\n${stderr}${stdout}`);
       await sleep(100);
     }
   } finally {

@@ -64,6 +64,8 @@ async function checkDemo(folder) {
     cwd: folder,
     env: { ...process.env, TERM: 'xterm', NO_COLOR: '1', TMPDIR: data, TEMP: data, TMP: data },
     stdio: ['pipe', 'pipe', 'inherit'],
+    // If this script runs in the background of a terminal, a demo in the same session would print plain lines.
+    detached: process.platform !== 'win32',
     timeout: 3 * TIMEOUT_MS,
     killSignal: 'SIGKILL',
   });

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test, beforeAll } from 'vitest';
@@ -274,6 +275,15 @@ describe('serve', () => {
   });
 });
 
+async function startDemo() {
+  const [TMPDIR, port] = [await mkdtemp(join(directory, 'demo-')), await findFreePorts(3)];
+  const demo = new CliProcess(['demo', '--nodes', '3', '--client-port', String(port)], {
+    env: { TMPDIR },
+  });
+  onTestFinished(() => void demo.child.kill('SIGKILL'));
+  return { demo, TMPDIR, port };
+}
+
 describe('demo without a terminal', () => {
   test.each([
     ['real', []],
@@ -289,4 +299,34 @@ describe('demo without a terminal', () => {
       expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
     },
   );
+
+  test('plays its story to the verdict, and then serves clients', { timeout: 180_000 }, async () => {
+    const { demo, port } = await startDemo();
+    await demo.waitForOutput(/The history is linearizable\.\nThe cluster keeps running/, 150_000);
+    expect(demo.lines[0]).toContain('--plain');
+    expect(demo.out).toMatch(/Leader n\d crashed[^]*cut off[^]*no leader[^]*All 3 nodes crashed/i);
+    expect(await runCli(['set', 'a', '1', '-e', `127.0.0.1:${port}`])).toMatchObject({ exitStatus: 0 });
+    expect(await demo.stop()).toMatchObject({ exitStatus: 0, err: '' });
+  });
+
+  test('repairs its fault when a program connects to a node, even if it sends nothing', async () => {
+    const { demo, port } = await startDemo();
+    const [, crashedId] = await demo.waitForOutput(/\$ crash n(\d)/);
+    const id = crashedId === '3' ? 2 : 3;
+    connect(port + id - 1, '127.0.0.1')
+      .end()
+      .resume();
+    await demo.waitForOutput(new RegExp(`another program has connected to n${id}\\. Everything is repaired`));
+    expect(demo.out).not.toContain('All 3 nodes crashed');
+    expect(await demo.stop()).toMatchObject({ exitStatus: 0, err: '' });
+  });
+
+  test.each(['SIGINT', 'a closed pipe'])('removes its data after %s in the middle of a repair', async (cause) => {
+    const { demo, TMPDIR } = await startDemo();
+    await demo.waitForOutput(/\$ restart all/);
+    if (cause === 'SIGINT') demo.child.kill(cause);
+    else demo.child.stdout.destroy();
+    expect(await demo.finished).toMatchObject({ exitStatus: 0, err: '' });
+    expect(readdirSync(TMPDIR)).toEqual([]);
+  });
 });

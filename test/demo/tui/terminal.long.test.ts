@@ -127,6 +127,31 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
   await expectTerminalRestored();
 });
 
+test.each(['kill %1', 'bg; sleep 2; kill %1'])(
+  'a suspended dashboard ends after "%s", and leaves the terminal to the shell',
+  async (command) => {
+    await startDashboard();
+    pty.sendKeys('C-z');
+    await waitForScreen(/Stopped/);
+    pty.sendKeys(command, 'Enter');
+    await expectCleanExit(0);
+    pty.sendKeys('Enter');
+    await expectTerminalRestored();
+  },
+);
+
+test.each(['', '--screen-reader'])(
+  'a background job prints plain lines, and SIGTERM ends it (options: %j)',
+  async (options) => {
+    await typeDemoCommand(`${options} &`);
+    await waitForScreen(/in the background[^]*leader in term/);
+    signalDemo('SIGTERM');
+    await expectCleanExit(0);
+    pty.sendKeys('Enter');
+    await expectTerminalRestored();
+  },
+);
+
 test('resizing redraws the dashboard and keeps the scrollback, and a terminal that is too small ignores hotkeys', async () => {
   await startDashboard('', 'seq 1001 1100;');
   for (const [columns, rows] of [
