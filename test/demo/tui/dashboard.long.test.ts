@@ -26,11 +26,11 @@ describe('key presses', () => {
       t: /n2 ★ LEADER/,
       n: /n2 .*░░░/,
       a: /n4 ○ follower/,
-      r: /n1 [○★].*\n.*n3 [○★]/,
+      v: /n1 [○★].*\n.*n3 [○★]/,
     };
     for (const { key } of MENU) {
       // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need time.
-      await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
+      await type(`h2m${key}${key === 'v' ? '\r' : ''}`, 'tnav'.includes(key) ? 3000 : 0);
       expect(await draw(SMALL_TERMINAL)).toMatch(effects[key] ?? 'an effect for this item');
     }
   });
