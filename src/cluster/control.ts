@@ -15,6 +15,8 @@ import type { EngineKind } from '../storage/version-engine.ts';
 export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits' | 'onFirstClient'> {
   /** The address that is advertised to clients. */
   readonly clientAddress: string;
+  /** The client addresses of all nodes, by id, if they run in this process. */
+  readonly clientAddresses?: ReadonlyMap<number, string>;
 }
 
 /** The configuration of a node's thread. It is passed by structured cloning. */

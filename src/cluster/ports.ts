@@ -61,7 +61,9 @@ export class ClientPorts {
   }
 
   get(id: number): ClientPortSettings | undefined {
-    return this.#ports.get(id);
+    const settings = this.#ports.get(id);
+    const clientAddresses = new Map(Array.from(this.#ports, ([each, { clientAddress }]) => [each, clientAddress]));
+    return settings && { ...settings, clientAddresses };
   }
 
   /** Reserves the port of an added node. If that port is taken, it reserves any free port and returns a notice for the user. */

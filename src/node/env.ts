@@ -53,6 +53,8 @@ export interface NodeOptions {
   readonly voters: readonly NodeId[];
   /** The addresses of the voters. The addresses are written to the log, so that nodes that join later can find the voters. */
   readonly addresses?: ReadonlyMap<NodeId, string>;
+  /** The client addresses of the members, so that a node can name those that it has not heard from since its start. */
+  readonly clientAddresses?: ReadonlyMap<NodeId, string> | undefined;
   /**
    * Whether a request to add a member must give an address (`needed`), must not give one (`none`), or may do either (`any`, the
    * default).
