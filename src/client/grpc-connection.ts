@@ -14,6 +14,7 @@ import type { ClientItem } from '../net/client-messages.ts';
 import { MessageSplitter, parseGrpcStatus } from '../net/grpc-frames.ts';
 import type { Http2Stream } from '../net/http2/connection.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
+import { isRetryable } from '../net/request-kinds.ts';
 import { GrpcSocket } from './grpc-socket.ts';
 import type { Attempt, TransportWatch } from './transport.ts';
 import { type ConnectionOptions, WrongProtocolError, type NodeConnection } from './node-connection.ts';
@@ -75,6 +76,14 @@ export class GrpcConnection implements NodeConnection {
 
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
     return this.#multiplexer.watch(request, onEvent);
+  }
+
+  release(): void {
+    this.#multiplexer.endInFlight(
+      { kind: 'lost', cause: new Error('another node was chosen') },
+      (request) => (request.kind === 'query' || request.kind === 'write') && isRetryable(request),
+    );
+    this.#multiplexer.endWatches(NODE_UNREACHABLE);
   }
 
   close(reason: Error, watchError?: ErrorReply): void {

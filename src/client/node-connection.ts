@@ -14,6 +14,11 @@ export interface NodeConnection {
   forget(id: number): boolean;
   /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
+  /**
+   * Ends the watches, and the reads and writes that may safely be sent to another node. All other requests keep waiting, because
+   * only this node can tell their outcome. etcd needs no such method, since a member without a leader rejects calls at once.
+   */
+  release?(): void;
   /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `watchError`. It is idempotent. */
   close(reason: Error, watchError?: ErrorReply): void;
 }

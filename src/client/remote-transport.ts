@@ -1,11 +1,12 @@
 /**
  * The transport to nodes in other processes, with one connection per node. It tries endpoints in turn and follows hints to the
- * leader. It also refreshes the member list periodically, so that it still finds the cluster when all initial endpoints have been
- * replaced.
+ * leader. If its node has no leader or stops responding, it asks the other members. It also refreshes the member list
+ * periodically, so that it still finds the cluster when all initial endpoints have been replaced.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
 import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
+import { getValueAtPath } from '../lib/validate.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { SYSTEM_CLOCK, sleepFor } from './clock.ts';
@@ -50,15 +51,16 @@ const PROBE_GRACE_MS = 100;
  */
 const REFRESH_MS_MIN = 500;
 const REFRESH_MS_MAX = 8000;
+/** After this long without a successful response, the transport checks whether another node would serve the waiting requests. */
+const STALL_CHECK_MS = 500;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
 const STATUS_REQUEST_ID = 0;
 
 const CLOSED_ERROR = createErrorReply('closed', 'The client was closed');
 
 /** The first response from an initial endpoint, or the reason why the endpoint cannot be used. */
-type ProbeResult =
-  | { readonly endpoint: string; readonly status: StatusDocument }
-  | { readonly endpoint: string; readonly failure: Error };
+type ProbeResult = NodeProbe | { readonly endpoint: string; readonly failure: Error };
+type NodeProbe = { readonly endpoint: string; readonly status: StatusDocument };
 
 export class RemoteTransport implements ClientTransport {
   hasLeader = true;
@@ -69,7 +71,7 @@ export class RemoteTransport implements ClientTransport {
   readonly #connections = new Map<string, NodeConnection>();
   #listener: ClientTransportListener | undefined;
   /** The endpoint that gets the next request. */
-  #target: string;
+  target: string;
   #redirectCount = 0;
   readonly #timeoutMs: number;
   readonly #certificates: Certificates | undefined;
@@ -77,6 +79,13 @@ export class RemoteTransport implements ClientTransport {
   #responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
   #refreshIntervalMs = REFRESH_MS_MIN;
   #refreshTimer: NodeJS.Timeout | undefined;
+  #stallTimer: NodeJS.Timeout | undefined;
+  /** The number of stall checks in a row that have found a request waiting. */
+  #stallCount = 0;
+  #lastSentId = STATUS_REQUEST_ID;
+  /** The term of the leader that the target has last reported, or 0 if it has reported none. */
+  #leaderTerm = 0;
+  readonly #isPinned: boolean;
   #isClosed = false;
   /** The name of the cluster, and the endpoint that reported it first. This client connects to no other cluster. */
   #cluster: { readonly endpoint: string; readonly name: string } | undefined;
@@ -88,39 +97,43 @@ export class RemoteTransport implements ClientTransport {
    * @param timeoutMs the timeout of requests
    * @param certificates enables TLS
    * @param openConnection connects to a node
+   * @param isPinned keeps the transport from using other members than `endpoints`
    */
   constructor(
     endpoints: readonly string[],
     timeoutMs: number,
     certificates?: Certificates,
     openConnection: ConnectionFactory = (options) => new GrpcConnection(options),
+    isPinned = false,
   ) {
+    this.#isPinned = isPinned;
     this.#openConnection = openConnection;
     this.#initialEndpoints = [...new Set(endpoints)];
     this.#timeoutMs = timeoutMs;
     this.#certificates = certificates;
     this.#endpoints = this.#initialEndpoints;
-    this.#target = at(this.#initialEndpoints, 0);
+    this.target = at(this.#initialEndpoints, 0);
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader. Other nodes may have just started, and do not know the members
-   * until they hear from the leader. After `waitMs`, any node is accepted. If `waitMs` is 0, each endpoint is tried once. A
-   * second call has no effect.
+   * Connects to the first endpoint whose node knows the leader, or else to such a member that an endpoint has named. Other nodes
+   * may be in a minority, or may have just started and not know the members yet. After `waitMs`, any endpoint is accepted. If
+   * `waitMs` is 0, each node is tried once. A second call has no effect.
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
     const deadlineMs = SYSTEM_CLOCK.nowMs() + waitMs;
     for (;;) {
-      const probes = await this.#probeAll();
+      const probes = await this.#probeAll(this.#initialEndpoints);
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
       const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const areAllFailuresPermanent = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
+      const leaderProbe = probes.find(knowsLeader) ?? (await this.#probeOtherMembers());
       const isLastAttempt = areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
-      const chosenProbe = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
-      if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe.endpoint, knowsLeader(chosenProbe));
+      const chosenProbe = leaderProbe ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
+      if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe);
       const cause = failures.at(-1);
       if (isLastAttempt)
         throw new OxideError(
@@ -132,9 +145,14 @@ export class RemoteTransport implements ClientTransport {
     }
   }
 
-  #selectEndpoint(endpoint: string, hasLeader: boolean): void {
-    this.#target = endpoint;
-    this.hasLeader = hasLeader;
+  /** Returns a member that knows the leader and is not an initial endpoint. A member that hangs does not delay the next attempt. */
+  async #probeOtherMembers(): Promise<NodeProbe | undefined> {
+    const others = this.#endpoints.filter((each) => !this.#initialEndpoints.includes(each)).slice(0, CONNECTIONS_MAX);
+    return others.length === 0 ? undefined : (await this.#probeAll(others, STALL_CHECK_MS)).find(knowsLeader);
+  }
+
+  #selectEndpoint({ endpoint, status }: NodeProbe): void {
+    this.#setTarget(endpoint, status);
     // The other connections were opened before the cluster's name was known, so they accept a node of any cluster. The
     // connections that replace them send the name in their handshake.
     for (const [other, connection] of this.#connections)
@@ -142,26 +160,34 @@ export class RemoteTransport implements ClientTransport {
     this.#scheduleRefresh(REFRESH_MS_MIN);
   }
 
+  #setTarget(endpoint: string, status: StatusDocument): void {
+    this.target = endpoint;
+    this.hasLeader = status['leader'] !== null;
+    this.#leaderTerm = getLeaderTerm(status);
+  }
+
   /**
-   * Probes all initial endpoints at once, and returns the results in the order of the endpoints. Once one node knows the leader,
-   * endpoints that do not respond within `PROBE_GRACE_MS` are left out.
+   * Probes all endpoints at once, and returns the results in their order. An endpoint is left out if it does not respond within
+   * `limitMs`, or within `PROBE_GRACE_MS` after a node that knows the leader.
    */
-  #probeAll(): Promise<readonly ProbeResult[]> {
+  #probeAll(endpoints: readonly string[], limitMs?: number): Promise<readonly ProbeResult[]> {
     return new Promise((resolve) => {
       const probes = new Map<string, ProbeResult>();
       let timer: NodeJS.Timeout | undefined;
       const finish = (): void => {
         clearTimeout(timer);
+        clearTimeout(limitTimer);
         this.#onProbe = undefined;
-        resolve(this.#initialEndpoints.flatMap((endpoint) => probes.get(endpoint) ?? []));
+        resolve(endpoints.flatMap((endpoint) => probes.get(endpoint) ?? []));
       };
+      const limitTimer = limitMs === undefined ? undefined : setTimeout(finish, limitMs);
       this.#onProbe = (endpoint, outcome) => {
         const probe = this.#interpretProbe(endpoint, outcome);
         probes.set(endpoint, probe);
-        if (probes.size === this.#initialEndpoints.length) finish();
-        else if (knowsLeader(probe)) timer ??= setTimeout(finish, PROBE_GRACE_MS);
+        if (endpoints.every((each) => probes.has(each))) finish();
+        else if (endpoints.includes(endpoint) && knowsLeader(probe)) timer ??= setTimeout(finish, PROBE_GRACE_MS);
       };
-      for (const endpoint of this.#initialEndpoints) this.#requestStatus(endpoint);
+      for (const endpoint of endpoints) this.#requestStatus(endpoint);
     });
   }
 
@@ -192,7 +218,37 @@ export class RemoteTransport implements ClientTransport {
   }
 
   send(attempts: readonly Attempt[]): void {
-    this.#getConnection(this.#target).send(attempts);
+    this.#lastSentId = attempts.at(-1)?.id ?? this.#lastSentId;
+    this.#stallTimer ??= setTimeout(() => this.#checkStall(), STALL_CHECK_MS).unref();
+    this.#getConnection(this.target).send(attempts);
+  }
+
+  /**
+   * A node without a leader lets requests wait instead of rejecting them. The first check therefore asks the target for its
+   * leader. Later checks ask the other members, because the target may hang, or may not have noticed that it is cut off.
+   */
+  #checkStall(): void {
+    const isWaiting = [...this.#connections.values()].some((connection) => connection.has(this.#lastSentId));
+    this.#stallCount = isWaiting ? this.#stallCount + 1 : 0;
+    this.#stallTimer = isWaiting ? this.#stallTimer?.refresh() : undefined;
+    if (this.#stallCount === 1) this.#requestStatus(this.target);
+    else if (isWaiting) this.#askOtherMembers();
+  }
+
+  #askOtherMembers(): void {
+    for (const endpoint of this.#endpoints.slice(0, CONNECTIONS_MAX))
+      if (endpoint !== this.target) this.#requestStatus(endpoint);
+  }
+
+  /** Moves to another node if it knows a newer leader than the target does, or if it is the leader and the target has stalled. */
+  #considerTarget(endpoint: string, status: StatusDocument): void {
+    const term = getLeaderTerm(status);
+    const isShortcut = this.#stallCount > 1 && getValueAtPath(status, 'raft', 'role') === 'leader';
+    if (term < this.#leaderTerm + (isShortcut ? 0 : 1)) return;
+    this.#setTarget(endpoint, status);
+    this.#stallCount = 0;
+    for (const [other, connection] of this.#connections) if (other !== endpoint) connection.release?.();
+    this.#listener?.retryNow();
   }
 
   abandon(id: number): boolean {
@@ -202,6 +258,7 @@ export class RemoteTransport implements ClientTransport {
 
   close(): void {
     this.#isClosed = true;
+    clearTimeout(this.#stallTimer);
     clearTimeout(this.#refreshTimer);
     const reason = new OxideError(CLOSED_ERROR.code, CLOSED_ERROR.message);
     for (const connection of this.#connections.values()) connection.close(reason, CLOSED_ERROR);
@@ -212,7 +269,7 @@ export class RemoteTransport implements ClientTransport {
       onEvent(CLOSED_ERROR);
       return ENDED_WATCH;
     }
-    const endpoint = this.#target;
+    const endpoint = this.target;
     return this.#getConnection(endpoint).watch(request, (event) => {
       if (event.kind === 'error') this.#switchTarget(endpoint, { kind: 'responded', response: event });
       onEvent(event);
@@ -227,8 +284,8 @@ export class RemoteTransport implements ClientTransport {
     this.#refreshTimer = setTimeout(() => {
       // A watch may have no events for a long time, so only the response to another request shows that its node is alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections))
-        if (watchCount > 0 && endpoint !== this.#target) this.#requestStatus(endpoint);
-      this.#requestStatus(this.#target);
+        if (watchCount > 0 && endpoint !== this.target) this.#requestStatus(endpoint);
+      this.#requestStatus(this.target);
       this.#scheduleRefresh(Math.min(2 * ms, REFRESH_MS_MAX));
     }, ms).unref();
   }
@@ -243,12 +300,20 @@ export class RemoteTransport implements ClientTransport {
   #updateMembers(endpoint: string, response: NodeResponse): void {
     if (response.kind !== 'document') return;
     const { document } = response;
-    this.hasLeader = document['leader'] !== null;
     this.#cluster ??= { endpoint, name: getClusterName(document) };
     const members = parseStatusMembers(document)
       .filter(({ client }) => tryParseAddress(client) !== undefined)
       .map(({ client }) => resolveReportedAddress(endpoint, client));
-    if (members.length > 0) this.#endpoints = [...new Set([...members, ...this.#initialEndpoints])];
+    // A node without a leader may have restarted, and then knows only the members that it has heard from since.
+    const hasLeader = document['leader'] !== null;
+    const keptEndpoints = hasLeader ? [] : this.#endpoints.slice(0, CONNECTIONS_MAX);
+    if (members.length > 0 && !this.#isPinned)
+      this.#endpoints = [...new Set([...members, ...keptEndpoints, ...this.#initialEndpoints])];
+    // Until `open` has chosen a node, it evaluates the statuses itself.
+    if (this.#refreshTimer === undefined) return;
+    if (endpoint !== this.target) return this.#considerTarget(endpoint, document);
+    this.#setTarget(endpoint, document);
+    if (!hasLeader) this.#askOtherMembers();
   }
 
   #handleOutcome(endpoint: string, id: number, outcome: AttemptOutcome): void {
@@ -258,10 +323,13 @@ export class RemoteTransport implements ClientTransport {
       return this.#onProbe?.(endpoint, outcome);
     }
     const isSuccess = outcome.kind === 'responded' && outcome.response.kind !== 'error';
-    if (isSuccess) {
+    // Any node reports its status, so only other responses show that the target serves requests.
+    if (isSuccess && outcome.response.kind !== 'document') {
       this.#redirectCount = 0;
       this.#responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
       this.hasLeader = true;
+      this.#stallCount = 0;
+      this.#stallTimer?.refresh();
     }
     const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
     this.#listener?.onAttemptEnded(id, outcome);
@@ -273,16 +341,16 @@ export class RemoteTransport implements ClientTransport {
    * tried at once.
    */
   #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
-    if (this.#target !== endpoint) return false;
+    if (this.target !== endpoint) return false;
     if (this.#refreshIntervalMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
     const { leader } = outcome.kind === 'responded' && outcome.response.kind === 'error' ? outcome.response : {};
     const hint = leader && resolveReportedAddress(endpoint, leader.client);
     if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {
-      this.#target = hint;
+      this.target = hint;
       this.#redirectCount += 1;
       return this.#redirectCount <= REDIRECTS_MAX;
     }
-    this.#target = at(this.#endpoints, (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length);
+    this.target = at(this.#endpoints, (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length);
     return false;
   }
 
@@ -312,18 +380,24 @@ export class RemoteTransport implements ClientTransport {
 
   /** Closes the oldest connection, preferring one without watches. */
   #closeOldest(): void {
-    const otherConnections = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.#target);
+    const otherConnections = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.target);
     const [, oldest] = otherConnections.find(([, { watchCount }]) => watchCount === 0) ?? otherConnections[0] ?? [];
     oldest?.close(new Error('too many connections'));
   }
 }
 
-function isNodeReachable(probe: ProbeResult): boolean {
+function isNodeReachable(probe: ProbeResult): probe is NodeProbe {
   return 'status' in probe;
 }
 
-function knowsLeader(probe: ProbeResult): boolean {
+function knowsLeader(probe: ProbeResult): probe is NodeProbe {
   return 'status' in probe && probe.status['leader'] !== null;
+}
+
+/** Returns the term of the leader that a node follows or is, or 0 if the node knows no leader. */
+function getLeaderTerm(status: StatusDocument): number {
+  const term = getValueAtPath(status, 'raft', 'term');
+  return status['leader'] !== null && typeof term === 'number' ? term : 0;
 }
 
 /** Returns whether waiting would not help, because the server is another program or requires other certificates. */

@@ -1,6 +1,8 @@
-/** Tests the remote client with many pipelined writes, and with nodes that hang. */
+/** Tests the remote client with many pipelined writes, and with nodes that hang or are cut off. */
 import { describe, expect, test } from 'vitest';
-import { type UnaryService, HUNG_NODE, getServerEndpoint, openServer } from './servers.ts';
+import { Cluster } from '../../src/cluster/cluster.ts';
+import { connect } from '../../src/client/connect.ts';
+import { type UnaryService, HUNG_NODE, closeLater, getServerEndpoint, openServer } from './servers.ts';
 import { service, server, connectClient, NODE_HUNG_AFTER_HANDSHAKE, useServer } from './connect-fixture.ts';
 
 useServer();
@@ -33,4 +35,23 @@ describe('remote client: finding a node', () => {
     expect(performance.now() - startMs).toBeLessThan(20_000);
     expect(service.writeCount).toBe(1);
   });
+});
+
+test('a client leaves a leader that is cut off, and a node that restarts in the minority still names the majority', async () => {
+  const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+  closeLater({ close: () => cluster.stop() });
+  const node = await cluster.leader();
+  const kv = await connectClient([node.client], { timeoutMs: 60_000 });
+  const changes = kv.watch('a')[Symbol.asyncIterator]();
+  await kv.set('a', '1');
+  cluster.isolate(node.id);
+  await kv.lock('job', () => kv.set('a', '2'));
+  expect([(await changes.next()).value, (await changes.next()).value]).toMatchObject([{ version: 1 }, { version: 2 }]);
+  await changes.return?.();
+
+  await node.crash();
+  await node.restart();
+  const newcomer = await connect(node.client, { timeoutMs: 20_000 });
+  closeLater(newcomer);
+  expect(await newcomer.getText('a')).toBe('2');
 });

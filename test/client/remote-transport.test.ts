@@ -99,3 +99,65 @@ describe('a client of one cluster', () => {
     await next;
   });
 });
+
+/** Starts three fake members. The last one leads, and `cutOff` makes the other two hold back all responses but their status. */
+async function openMembers() {
+  const nodes = [createFakeNode('blue'), createFakeNode('blue'), createFakeNode('blue')] as const;
+  const endpoints = await Promise.all(nodes.map(async (node) => getServerEndpoint(await openServer(node))));
+  const members = endpoints.map((client, i) => ({ id: i + 1, role: 'voter', address: '', client }) as const);
+  for (const node of nodes) node.status = { ...node.status, members };
+  const [first, second, leader] = nodes;
+  leader.status = { ...leader.status, raft: { ...STATUS.raft, role: 'leader' } };
+  const heldResponses: (() => void)[] = [];
+  const cutOff = (status: Partial<NodeStatus>): void => {
+    for (const node of [first, second]) {
+      node.status = { ...node.status, ...status };
+      node.deliver = (send, request) => (request.kind === 'status' ? send() : void heldResponses.push(send));
+    }
+  };
+  return { first, second, leader, endpoints, heldResponses, cutOff };
+}
+
+const listKinds = (node: FakeService): readonly string[] => [...new Set(node.requests.map(({ kind }) => kind))];
+
+describe('a client whose node is cut off from the majority', () => {
+  test.each([true, false])('connects to a member that knows the leader (wait: %s)', async (wait) => {
+    const { first, leader, endpoints, cutOff } = await openMembers();
+    cutOff({ leader: undefined });
+    const kv = await connect(endpoints.slice(0, 1), { wait, atMostOnce: true });
+    closeLater(kv);
+    await kv.set('a', '1');
+    expect([listKinds(first), leader.writeCount]).toEqual([['status'], 1]);
+  });
+
+  test.each<[string, Partial<NodeStatus>]>([
+    ['knows no leader', { leader: undefined }],
+    ['has also forgotten the other members', { leader: undefined, members: STATUS.members.slice(0, 1) }],
+    ['still believes in its leader', {}],
+  ])('moves its reads and watches past the rest of the minority if the node %s', async (_, status) => {
+    const { first, second, leader, endpoints, cutOff } = await openMembers();
+    const kv = await connect(endpoints.slice(0, 1));
+    closeLater(kv);
+    const next = kv.watch('', { after: 1 })[Symbol.asyncIterator]().next();
+    await expect.poll(() => first.openWatchCount).toBe(1);
+    cutOff(status);
+    leader.data.set('a', Buffer.from('new'));
+    expect(await kv.getText('a')).toBe('new');
+    await expect.poll(() => [first.openWatchCount, leader.openWatchCount]).toEqual([0, 1]);
+    expect(listKinds(second).filter((kind) => kind !== 'status')).toEqual([]);
+    await kv.close();
+    await next;
+  });
+
+  test('leaves a write without a session at its node, which alone can tell the outcome', async () => {
+    const { first, leader, endpoints, heldResponses, cutOff } = await openMembers();
+    const kv = await connect(endpoints.slice(0, 1), { atMostOnce: true });
+    closeLater(kv);
+    cutOff({ leader: undefined });
+    const write = kv.set('a', '1');
+    await kv.get('a');
+    for (const send of heldResponses) send();
+    await write;
+    expect([first.writeCount, leader.writeCount]).toEqual([1, 0]);
+  });
+});
