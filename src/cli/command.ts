@@ -38,7 +38,7 @@ export interface CliCommand extends CommandSyntax {
 /** The connection and output options of client commands. */
 export const CLIENT_OPTIONS: Options = {
   '-e, --endpoint HOST:PORT':
-    'A node to connect to. For several nodes, repeat the option or use commas; + separates the clusters of a sharded store. etcd://HOST:PORT connects to a real etcd (default $OXIDE_KV_ENDPOINT or 127.0.0.1:9001)',
+    'A node to connect to. For several nodes, repeat the option or use commas; + separates the clusters of a sharded store. etcd://HOST:PORT connects to a real etcd (default $OXIDE_KV_ENDPOINT or the store at 127.0.0.1:9001)',
   '--timeout MS': 'Give up after this many milliseconds (default 10000)',
   ...CLIENT_TLS_OPTIONS,
   '--user NAME:PASSWORD': 'Credentials for an etcd with authentication (default $OXIDE_KV_USER)',

@@ -45,10 +45,11 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   const progress = new ProgressLine(context, args);
   let bytes = 0;
   try {
-    // The download does not use the client that `withCluster` opens. That client only checks that the endpoints belong to one
-    // cluster, and reports why a connection fails or is slow.
-    await withCluster(args, context, async () => {
-      for await (const part of downloadBackup(endpoints, options)) {
+    // The download does not use the client that `withCluster` opens. That client checks that the endpoints belong to one
+    // cluster, finds a node that knows the leader, and reports why a connection fails or is slow.
+    await withCluster(args, context, async (client) => {
+      const sources = new Set([client.getEndpoint() ?? [], endpoints].flat());
+      for await (const part of downloadBackup([...sources], options)) {
         await file.write(part.bytes);
         bytes += part.bytes.length;
         progress.show(formatProgressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));

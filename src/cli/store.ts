@@ -1,5 +1,6 @@
 /** Connects client commands to the store, and explains connection errors. */
-import type { ConnectOptions, RemoteCluster, RemoteShards } from '../client/connect.ts';
+import type { ConnectOptions, InternalConnectOptions, RemoteCluster, RemoteShards } from '../client/connect.ts';
+import { type StatusDocument, parseStatusMembers } from '../client/status-document.ts';
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
@@ -13,6 +14,11 @@ import { startWaitReporter } from './waiting.ts';
 
 /** The default endpoint is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
+/** The ports of the nodes 2 to 5 of the default store. Every majority of up to nine nodes includes one of the first five. */
+const NEIGHBOR_PORTS = [9002, 9003, 9004, 9005];
+/** How long the default endpoint, and then its neighbors, may take to report their status. */
+const DEFAULT_ENDPOINT_TIMEOUT_MS = 500;
+const NEIGHBOR_TIMEOUT_MS = 2000;
 
 /** The timeout of the readiness check that is sent to find out why a command is still waiting. */
 const READINESS_TIMEOUT_MS = 900;
@@ -29,12 +35,14 @@ const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unknown', EXIT.unknown],
 ]);
 
+/** The endpoints of each cluster. */
+type Clusters = readonly (readonly string[])[];
+
 /** Parses the endpoints from `--endpoint` or OXIDE_KV_ENDPOINT, or returns the default. `+` separates clusters. */
-export function parseClusters(args: Args, env: Context['env']): readonly (readonly string[])[] {
-  const envEndpoints = splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
-  if (!args.has('endpoint') && envEndpoints.length === 0) return [[DEFAULT_ENDPOINT]];
+export function parseClusters(args: Args, env: Context['env']): Clusters {
+  if (usesDefaultEndpoint(args, env)) return [[DEFAULT_ENDPOINT]];
   const label = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
-  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : envEndpoints;
+  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
   return endpointTexts
     .join(',')
     .split('+')
@@ -44,6 +52,39 @@ export function parseClusters(args: Args, env: Context['env']): readonly (readon
       const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
       return [...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label))))];
     });
+}
+
+function usesDefaultEndpoint(args: Args, env: Context['env']): boolean {
+  return !args.has('endpoint') && splitList([env['OXIDE_KV_ENDPOINT'] ?? '']).length === 0;
+}
+
+/**
+ * Works like {@link parseClusters}, but replaces a default endpoint that does not respond with another node of the same store,
+ * unless `isPinned` is set. The next ports may belong to any program, so they get nothing but a request for their status.
+ */
+export async function findClusters(args: Args, context: Context, isPinned = false): Promise<Clusters> {
+  const clusters = parseClusters(args, context.env);
+  if (isPinned || !usesDefaultEndpoint(args, context.env)) return clusters;
+  const options = readConnectOptions(args, context);
+  const fetchStatus = (endpoint: string, timeoutMs: number): Promise<StatusDocument> =>
+    withNode(endpoint, { ...options, timeoutMs: Math.min(timeoutMs, parseTimeoutMs(args)) }, (node) => node.status());
+  try {
+    await fetchStatus(DEFAULT_ENDPOINT, DEFAULT_ENDPOINT_TIMEOUT_MS);
+    return clusters;
+  } catch (error) {
+    const isPortFree = describeConnectFailure(error) !== undefined;
+    const neighbors = NEIGHBOR_PORTS.map(async (port, i) => {
+      const endpoint = `127.0.0.1:${port}`;
+      const status = await fetchStatus(endpoint, NEIGHBOR_TIMEOUT_MS);
+      const members = parseStatusMembers(status);
+      // A store that has removed its first node no longer lists it. But nodes without a peer address are threads of one process,
+      // whose ports follow their ids.
+      const isThread = members.some(({ id, address, client }) => id === i + 2 && client === endpoint && address === '');
+      if ((isPortFree && isThread) || members.some(({ client }) => client === DEFAULT_ENDPOINT)) return [[endpoint]];
+      throw error;
+    });
+    return await Promise.any(neighbors).catch(() => clusters);
+  }
 }
 
 /** Parses the endpoints of a command that needs a single cluster. */
@@ -80,7 +121,7 @@ export async function withStore<T>(
   context: Context,
   use: (client: RemoteCluster | RemoteShards) => Promise<T>,
 ): Promise<T> {
-  const clusters = parseClusters(args, context.env);
+  const clusters = await findClusters(args, context);
   let client: RemoteCluster | RemoteShards | undefined;
   const findWaitReason = async (): Promise<string | undefined> => {
     const pendingChangeMessage =
@@ -112,10 +153,7 @@ export async function withStore<T>(
 }
 
 /** Returns the reason why one of the clusters cannot serve clients, or undefined if all can. */
-async function findUnavailableReason(
-  clusters: readonly (readonly string[])[],
-  options: ConnectOptions,
-): Promise<string | undefined> {
+async function findUnavailableReason(clusters: Clusters, options: ConnectOptions): Promise<string | undefined> {
   const reasonsByCluster = await Promise.all(clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)));
   return reasonsByCluster.find((reasons, i) => reasons.length === clusters[i]?.length)?.[0];
 }
@@ -158,13 +196,13 @@ export async function withCluster<T>(
   return await withStore(args, context, (client) => use(assertSingleCluster(client)));
 }
 
-/** Runs `use` with a client of one node. Rejects if the node does not respond. */
+/** Runs `use` with a client that stays with one node. Rejects if the node does not respond. */
 export async function withNode<T>(
   endpoint: string,
   options: ConnectOptions,
   use: (client: RemoteCluster) => Promise<T>,
 ): Promise<T> {
-  const client = assertSingleCluster(await openClient([[endpoint]], options));
+  const client = assertSingleCluster(await openClient([[endpoint]], { ...options, isPinned: true }));
   return await use(client).finally(() => void client.close());
 }
 
@@ -174,10 +212,7 @@ function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluste
 }
 
 /** Connects to the clusters. The client module is imported on demand, so that the help and usage errors appear quickly. */
-async function openClient(
-  clusters: readonly (readonly string[])[],
-  options: ConnectOptions,
-): Promise<RemoteCluster | RemoteShards> {
+async function openClient(clusters: Clusters, options: InternalConnectOptions): Promise<RemoteCluster | RemoteShards> {
   const { connectToAll } = await import('../client/connect.ts');
   return await connectToAll(clusters, { ...options, wait: false });
 }

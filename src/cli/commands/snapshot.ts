@@ -5,7 +5,7 @@ import { type Args, checkActionArgs } from '../args.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { restoreBackup, saveBackup } from '../snapshot-files.ts';
-import { parseClusters, readConnectOptions, withNode } from '../store.ts';
+import { findClusters, readConnectOptions, withNode } from '../store.ts';
 import { startWaitReporter } from '../waiting.ts';
 
 /**
@@ -49,7 +49,7 @@ export const command: CliCommand = {
 async function triggerNodeSnapshots(args: Args, context: Context): Promise<number> {
   const isJson = args.has('json');
   const exitCodes = new Set<number>();
-  for (const endpoint of parseClusters(args, context.env).flat()) {
+  for (const endpoint of (await findClusters(args, context)).flat()) {
     const stopWaitReporter = startWaitReporter(context, async () => `${endpoint} has not saved its snapshot yet`);
     try {
       const index = await withNode(endpoint, readConnectOptions(args, context), (client) => client.compact());

@@ -15,7 +15,7 @@ import { isLoopback } from '../addresses.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
-import { parseClusters, readConnectOptions, parseTimeoutMs, listUnreadyEndpoints, withNode } from '../store.ts';
+import { findClusters, readConnectOptions, parseTimeoutMs, listUnreadyEndpoints, withNode } from '../store.ts';
 import { startWaitReporter } from '../waiting.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
 
@@ -57,7 +57,8 @@ export const command: CliCommand = {
   async run(args, context) {
     const deadlineMs = performance.now() + (args.durationMs('wait') ?? 0);
     const shouldCheckReadiness = isHealthCheck(args) || args.has('wait');
-    const clusters = parseClusters(args, context.env);
+    // Readiness is a property of the given node, so no other node may answer in its place.
+    const clusters = await findClusters(args, context, shouldCheckReadiness);
     const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
     const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
