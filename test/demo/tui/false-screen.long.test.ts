@@ -1,7 +1,7 @@
 /**
  * Sends every hotkey and command to real clusters in random order, and checks that the dashboard shows only what is true. Each
  * frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree with independent sources
- * (oracle/sources.ts).
+ * (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for itself (oracle/outcome.ts).
  *
  * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads. `SEED=7` in
  * the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
@@ -27,6 +27,8 @@ const COUNTS_MIN: Readonly<Record<Exclude<Parameters<Counters['get']>[0], 'aband
   header: 200,
   'header without a leader': 2,
   'healthy header': 9,
+  outcome: 9,
+  'writes of an outcome': 9,
   members: 500,
   'node that is no member': 1,
   'refused node': 1,
@@ -130,6 +132,9 @@ async function playEpisode(
     leader,
     random.toShuffled(observation.nodes.map(({ id }) => id).filter((id) => id !== leader)),
   );
+  // Most random inputs follow each other too quickly for an outcome.
+  await episode.awaitSituation('an outcome', () => episode.screen.summary.outcome?.tone !== 'muted');
+  await episode.awaitSituation('a comparison of that outcome', () => true);
   for (const { chooseKeys, isEffective } of inputs) {
     await episode.press(chooseKeys(episode.screen, random), isEffective);
     if (!isEffective) continue;

@@ -10,6 +10,8 @@ export type Subject =
   | 'header'
   | 'header without a leader'
   | 'healthy header'
+  | 'outcome'
+  | 'writes of an outcome'
   | 'members'
   | 'node that is no member'
   | 'refused node'

@@ -9,6 +9,7 @@ import { drawScreen, LARGE_TERMINAL } from '../support.ts';
 import { compareFrame, findLeader, type Past, type Subject } from './comparison.ts';
 import { type Frame, FrameRules, readFrame } from './frame-rules.ts';
 import { typeCommand } from './inputs.ts';
+import { OutcomeCheck } from './outcome.ts';
 import { type Observation, type PortStatus, Sources } from './sources.ts';
 
 const TIMING = { heartbeatMs: 50, electionMs: 250 } as const;
@@ -57,6 +58,7 @@ export class Episode implements Past {
   readonly #options: EpisodeOptions;
   readonly #counters: Counters;
   readonly #rules = new FrameRules();
+  readonly #outcomeCheck: OutcomeCheck;
   readonly #actions: string[] = [];
   readonly #observations: Observation[] = [];
 
@@ -65,10 +67,14 @@ export class Episode implements Past {
     this.#options = options;
     this.#counters = counters;
     this.#sources = new Sources(cluster, options.engine);
+    this.#outcomeCheck = new OutcomeCheck(cluster);
+    const wipedNames = new Set<string>();
     this.#session = new ObservedSession(createStoreSource(cluster), () => undefined);
     this.#session.onCommand = (command) => {
       this.#actions.push(`    runs: ${command}`);
       if (command.startsWith('wipe ') && this.screen.header.quorum === 1) this.#rules.noteWipedLastMember();
+      if (command.startsWith('wipe ') && wipedNames.add(command).size >= this.screen.header.quorum)
+        this.#outcomeCheck.mayLoseWrites = true;
     };
     this.screen = readFrame(this.#session.getState());
     this.#session.subscribe(() => this.#checkFrame());
@@ -140,7 +146,7 @@ export class Episode implements Past {
     this.screen = readFrame(this.#session.getState());
     this.#count('frame');
     if (this.screen.nodes.some(({ state }) => state === 'starting')) this.#count('frame with a starting node');
-    const violations = this.#rules.listViolations(this.screen);
+    const violations = [...this.#rules.listViolations(this.screen), ...this.#outcomeCheck.listViolations(this.screen)];
     if (violations.length > 0) this.frameFailure ??= this.#describeFailure(violations);
   }
 
@@ -160,6 +166,7 @@ export class Episode implements Past {
       const isSettled =
         !mustSettle || elapsedMs > UNSETTLED_MS_MAX || (isCalm && findLeader(observation) !== undefined);
       const comparisons = isSettled ? [...compareFrame(this.screen, observation, this, this.#options.rowCount)] : [];
+      if (isSettled) comparisons.push(...(await this.#outcomeCheck.compare(this.screen, observation)));
       const mismatches = comparisons.flatMap(({ mismatch }) => mismatch ?? []);
       if (isSettled && mismatches.length === 0) {
         for (const { subject } of comparisons) this.#count(subject);
