@@ -124,8 +124,10 @@ export class Episode implements Past {
 
   hasHeld(id: number, key: string, value: string | undefined): boolean {
     return this.#observations.some(({ nodes }) => {
-      const keyValues = nodes.find((node) => node.id === id)?.keyValues;
-      return keyValues !== undefined && keyValues.get(key)?.value === value;
+      const { keyValues, status } = nodes.find((node) => node.id === id) ?? {};
+      if (keyValues !== undefined) return keyValues.get(key)?.value === value;
+      // A node that restarts without a leader serves no scan, and may lack the keys of entries that it has not applied again.
+      return value === undefined && status !== undefined && status.raft.applied < status.raft.last.index;
     });
   }
 
