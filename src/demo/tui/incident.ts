@@ -176,10 +176,10 @@ function describeEffect(state: IncidentState, incident: Incident, conclude: Conc
   const leaderText = leader === 0 ? 'There is no leader' : `n${leader} leads, but has no working majority`;
   if (!hasWorkingLeader || countGroup(leader) < quorum) {
     // A stall says nothing about the acknowledged writes, because no leader can confirm them.
-    const reason = `A majority is ${quorum}, and ${connectedCount === 0 ? 'no node works' : `only ${connectedCount} can take part`}.`;
-    if (isSettled && leader === 0 && connectedCount < quorum)
+    const countText = connectedCount === 0 ? 'no node works' : `only ${connectedCount} can take part`;
+    const reason = connectedCount < quorum ? `A majority is ${quorum}, and ${countText}.` : '';
+    if ((isSettled && leader === 0 && reason !== '') || atMs - state.busyMs > patienceMs)
       return { stage: 'stalled', tone: 'warning', text: `${leaderText}. ${reason}` };
-    if (atMs - state.busyMs > patienceMs) return { stage: 'stalled', tone: 'warning', text: `${leaderText}.` };
     return { stage: 'waiting', tone: 'muted', text: leader === 0 ? 'Waiting for a leader …' : 'Watching …' };
   }
   const electionMs = (state.leadership?.sinceMs ?? 0) - incident.startMs;
