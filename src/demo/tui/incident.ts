@@ -2,7 +2,8 @@
  * Derives the outcome of a fault or a repair from consecutive observations of a cluster. Like the tour, it never learns which
  * command was given. The state is immutable, so a simulated run can continue from an earlier one.
  */
-import type { NodeSummary } from './dashboard-state.ts';
+import type { ClusterView } from '../../cluster/view.ts';
+import { countUpVoters, type NodeSummary } from './dashboard-state.ts';
 import type { EventText } from './event-text.ts';
 import { isVoter } from './queries.ts';
 
@@ -24,15 +25,10 @@ export interface Outcome extends EventText {
   readonly stage: 'waiting' | 'stalled' | 'final';
 }
 
-export interface Observation {
-  readonly atMs: number;
-  /** The id of the running leader with the highest term, or 0. */
-  readonly leader: number;
-  readonly term: number;
-  readonly quorum: number;
+export interface Observation extends Pick<ClusterView, 'atMs' | 'leader' | 'term' | 'quorum' | 'links'> {
   readonly nodes: readonly NodeSummary[];
-  /** The partition group of each voter that works or is starting, by id. An isolated node has a group of its own. */
-  readonly groups: ReadonlyMap<number, string | number>;
+  /** The nodes whose storage works. */
+  readonly writableNodes: readonly NodeSummary[];
   /** Whether the nodes report that a majority follows the leader. They may not have noticed a partition yet. */
   readonly hasWorkingLeader: boolean;
   /** After this time, a leader without a majority has stepped down, and a majority has elected a leader. */
@@ -169,16 +165,14 @@ function describeCause({ oldLeader, verbsById }: Incident, nodeCount: number): s
 }
 
 function describeEffect(state: IncidentState, incident: Incident, conclude: Conclude): Outcome {
-  const { atMs, leader, quorum, groups, hasWorkingLeader, patienceMs } = state.last;
-  const countGroup = (id: number): number => [...groups.values()].filter((group) => group === groups.get(id)).length;
-  const connectedCount = Math.max(0, ...Array.from(groups.keys(), countGroup));
-  const isSettled = atMs - incident.lastChangeMs >= SETTLE_MS;
+  const { atMs, leader, quorum, links, writableNodes, hasWorkingLeader, patienceMs } = state.last;
   const leaderText = leader === 0 ? 'There is no leader' : `n${leader} leads, but has no working majority`;
-  if (!hasWorkingLeader || countGroup(leader) < quorum) {
+  if (!hasWorkingLeader || countUpVoters(writableNodes, links, leader) < quorum) {
     // A stall says nothing about the acknowledged writes, because no leader can confirm them.
-    const countText = connectedCount === 0 ? 'no node works' : `only ${connectedCount} can take part`;
-    const reason = connectedCount < quorum ? `A majority is ${quorum}, and ${countText}.` : '';
-    if ((isSettled && leader === 0 && reason !== '') || atMs - state.busyMs > patienceMs)
+    const upCount = countUpVoters(writableNodes, links);
+    const countText = upCount === 0 ? 'no node works' : `only ${upCount} can take part`;
+    const reason = upCount < quorum ? `A majority is ${quorum}, and ${countText}.` : '';
+    if (atMs - state.busyMs >= (leader === 0 && upCount < quorum ? SETTLE_MS : patienceMs))
       return { stage: 'stalled', tone: 'warning', text: `${leaderText}. ${reason}` };
     return { stage: 'waiting', tone: 'muted', text: leader === 0 ? 'Waiting for a leader …' : 'Watching …' };
   }
@@ -187,7 +181,7 @@ function describeEffect(state: IncidentState, incident: Incident, conclude: Conc
   const verb = incident.oldLeader === 0 || incident.oldLeader === leader ? 'was elected' : 'took over';
   const duration = electionMs < 100 ? 'under 0.1' : (electionMs / 1000).toFixed(1);
   const text = `n${leader} ${isNewLeader ? `${verb} in ${duration} s` : 'still leads'}.`;
-  const conclusion = isSettled ? conclude(state, isNewLeader) : undefined;
+  const conclusion = atMs - incident.lastChangeMs >= SETTLE_MS ? conclude(state, isNewLeader) : undefined;
   if (conclusion === undefined)
     return { stage: 'waiting', tone: 'muted', text: isNewLeader ? `${text} …` : 'Watching …' };
   return { stage: 'final', tone: conclusion.tone, text: `${text} ${conclusion.text}` };

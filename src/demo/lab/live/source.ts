@@ -135,7 +135,8 @@ export class LiveSource implements DashboardSource {
       term: leader?.term ?? Math.max(...nodes.map(({ term }) => term)),
       quorum,
       nodes,
-      groups: new Map(runningNodes.map(({ id }) => [id, network.isIsolated(id) ? id : network.getGroupName(id)])),
+      writableNodes: nodes,
+      links: network.faultyLinks,
       hasWorkingLeader: runningNodes.filter(({ term }) => term === leader?.term).length >= quorum,
       patienceMs: PATIENCE_MS,
     };
