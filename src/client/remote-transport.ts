@@ -82,7 +82,7 @@ export class RemoteTransport implements ClientTransport {
   #stallTimer: NodeJS.Timeout | undefined;
   /** The number of stall checks in a row that have found a request waiting. */
   #stallCount = 0;
-  #lastSentId = STATUS_REQUEST_ID;
+  readonly #waitingIds = new Set<number>();
   /** The term of the leader that the target has last reported, or 0 if it has reported none. */
   #leaderTerm = 0;
   readonly #isPinned: boolean;
@@ -218,7 +218,7 @@ export class RemoteTransport implements ClientTransport {
   }
 
   send(attempts: readonly Attempt[]): void {
-    this.#lastSentId = attempts.at(-1)?.id ?? this.#lastSentId;
+    for (const { id } of attempts) this.#waitingIds.add(id);
     this.#stallTimer ??= setTimeout(() => this.#checkStall(), STALL_CHECK_MS).unref();
     this.#getConnection(this.target).send(attempts);
   }
@@ -228,7 +228,7 @@ export class RemoteTransport implements ClientTransport {
    * leader. Later checks ask the other members, because the target may hang, or may not have noticed that it is cut off.
    */
   #checkStall(): void {
-    const isWaiting = [...this.#connections.values()].some((connection) => connection.has(this.#lastSentId));
+    const isWaiting = this.#waitingIds.size > 0;
     this.#stallCount = isWaiting ? this.#stallCount + 1 : 0;
     this.#stallTimer = isWaiting ? this.#stallTimer?.refresh() : undefined;
     if (this.#stallCount === 1) this.#requestStatus(this.target);
@@ -252,6 +252,7 @@ export class RemoteTransport implements ClientTransport {
   }
 
   abandon(id: number): boolean {
+    this.#waitingIds.delete(id);
     // At most one connection has the request.
     return [...this.#connections.values()].some((connection) => connection.forget(id));
   }
@@ -311,6 +312,8 @@ export class RemoteTransport implements ClientTransport {
       this.#endpoints = [...new Set([...members, ...keptEndpoints, ...this.#initialEndpoints])];
     // Until `open` has chosen a node, it evaluates the statuses itself.
     if (this.#refreshTimer === undefined) return;
+    // A watch stays at its node when the target changes, and gets no more events there once that node is cut off.
+    if (endpoint !== this.target && !hasLeader && this.hasLeader) this.#connections.get(endpoint)?.release?.();
     if (endpoint !== this.target) return this.#considerTarget(endpoint, document);
     this.#setTarget(endpoint, document);
     if (!hasLeader) this.#askOtherMembers();
@@ -322,6 +325,7 @@ export class RemoteTransport implements ClientTransport {
       else if (this.#onProbe === undefined) this.#switchTarget(endpoint, outcome);
       return this.#onProbe?.(endpoint, outcome);
     }
+    this.#waitingIds.delete(id);
     const isSuccess = outcome.kind === 'responded' && outcome.response.kind !== 'error';
     // Any node reports its status, so only other responses show that the target serves requests.
     if (isSuccess && outcome.response.kind !== 'document') {

@@ -2,7 +2,9 @@
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { connect } from '../../src/client/connect.ts';
+import { RemoteCluster, connect } from '../../src/client/connect.ts';
+import { RemoteTransport } from '../../src/client/remote-transport.ts';
+import { at } from '../../src/lib/assert.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { connectWithRetries } from '../support/connect.ts';
@@ -145,6 +147,36 @@ describe('a client whose node is cut off from the majority', () => {
     expect(await kv.getText('a')).toBe('new');
     await expect.poll(() => [first.openWatchCount, leader.openWatchCount]).toEqual([0, 1]);
     expect(listKinds(second).filter((kind) => kind !== 'status')).toEqual([]);
+    await kv.close();
+    await next;
+  });
+
+  test('moves a waiting read although the node has answered a later request', async () => {
+    const { first, second, leader, endpoints, cutOff } = await openMembers();
+    const kv = await connect(endpoints.slice(0, 1));
+    closeLater(kv);
+    cutOff({});
+    leader.data.set('a', Buffer.from('new'));
+    const read = kv.getText('a');
+    await expect.poll(() => listKinds(first)).toContain('query');
+    await kv.status();
+    expect(await read).toBe('new');
+    // A client that waits for a timeout would try the next member.
+    expect(listKinds(second)).not.toContain('query');
+  });
+
+  test('moves a watch that has stayed behind when the requests went to another node', async () => {
+    const { first, leader, endpoints, cutOff } = await openMembers();
+    const transport = new RemoteTransport(endpoints.slice(0, 1), 10_000);
+    closeLater({ close: async () => transport.close() });
+    await transport.open(10_000);
+    const kv = new RemoteCluster(transport, { timeoutMs: 10_000 });
+    const next = kv.watch('', { after: 1 })[Symbol.asyncIterator]().next();
+    await expect.poll(() => first.openWatchCount).toBe(1);
+    // A hint to the leader has this effect.
+    transport.target = at(endpoints, 2);
+    cutOff({ leader: undefined });
+    await expect.poll(() => [first.openWatchCount, leader.openWatchCount], { timeout: 20_000 }).toEqual([0, 1]);
     await kv.close();
     await next;
   });
