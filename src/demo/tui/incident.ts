@@ -6,13 +6,17 @@ import type { ClusterView } from '../../cluster/view.ts';
 import { countUpVoters, type NodeSummary } from './dashboard-state.ts';
 import type { EventText } from './event-text.ts';
 import { isVoter } from './queries.ts';
+import { wrap } from './text.ts';
 
 /** Nothing is concluded this soon after a change, because the nodes have not felt it yet, and more changes may belong to it. */
 const SETTLE_MS = 500;
+/** An outcome must fit in two rows of this width. If it does not, its cause is abridged, because its end matters most. */
+const SMALL_SCREEN_COLUMNS = 77;
 /** How each fault begins and ends. The faults of disks, clocks and links are worded by {@link describeFault}. */
 const VERBS: Readonly<Record<string, readonly [begins: string, ends: string]>> = {
   crashed: ['crashed', 'restarted'],
   stopped: ['stopped', 'restarted'],
+  'disk failed': ['stopped', 'restarted'],
   frozen: ['froze', 'thawed'],
   'cut off': ['was cut off', 'was reconnected'],
 };
@@ -76,13 +80,19 @@ export function observeIncident(
   const changes = listChanges(last, now);
   // A final outcome names the leader, so it must not outlast that leadership.
   if (changes.size > 0 || (!isOpen && last.leader !== 0 && (leader !== last.leader || term !== last.term))) {
-    incident = addChanges(outcome?.stage === 'waiting' ? incident : undefined, changes, last.leader, atMs);
+    // A fault of a leader that has only just taken over begins a new incident, so that two elections are not timed as one.
+    const hitsNewLeader = changes.has(last.leader) && (previous?.leadership?.sinceMs ?? 0) > (incident?.startMs ?? 0);
+    const earlier = outcome?.stage === 'waiting' && !hitsNewLeader ? incident : undefined;
+    incident = addChanges(earlier, changes, last.leader, atMs);
     [busyMs, outcome] = [atMs, undefined];
   }
   const state = { last: now, leadership, busyMs, incident, outcome };
   if (incident === undefined || outcome?.stage === 'final') return state;
   const { text, ...rest } = describeEffect(state, incident, conclude);
-  return { ...state, outcome: { ...rest, text: `${describeCause(incident, nodes.length)}. ${text}`.trim() } };
+  const fullText = `${describeCause(incident, nodes.length)}. ${text}`.trim();
+  const shortText = `Several changes hit ${incident.verbsById.size} nodes. ${text}`.trim();
+  const isTooLong = incident.verbsById.size > 1 && wrap(fullText, SMALL_SCREEN_COLUMNS, 3).length > 2;
+  return { ...state, outcome: { ...rest, text: isTooLong ? shortText : fullText } };
 }
 
 function addChanges(

@@ -3,6 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { CommandRunner } from '../../../src/demo/tui/command-runner.ts';
 import { type Outcome, Outcomes } from '../../../src/demo/tui/outcomes.ts';
+import { wrap } from '../../../src/demo/tui/text.ts';
 import { compactHistory } from '../../../src/cluster/shared-methods.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -75,6 +76,25 @@ test('the time is that from the crash to the election, and the line lasts', asyn
   expect(outcome?.text).toContain(`took over in ${((electionMs - crashMs) / 1000).toFixed(1)} s`);
   await give('set x 4', 10_000);
   expect(outcomes.current).toEqual({ ...outcome, stage: 'final', tone: 'good' });
+});
+
+test('a fault of a leader that has only just taken over is timed by itself', async () => {
+  const { cluster, give, play } = await start({ nodes: 5 });
+  await give('crash n1');
+  await cluster.time.runFor(5000, () => cluster.view().leader > 1);
+  const { leader } = cluster.view();
+  expect((await play(`crash n${leader}`))?.text).toMatch(new RegExp(`^Leader n${leader} crashed\\. n\\d took over`));
+});
+
+test('many changes at once do not push the result out of two rows of a small terminal', async () => {
+  const { play } = await start({ nodes: 5 });
+  const outcome = await play('crash n1', 'freeze n2', 20, 'thaw n2', 'isolate n3', 'disk n4 slow', 'restart n5');
+  expect(wrap(outcome?.text ?? '', SMALL_TERMINAL.width - 3, 2).join(' ')).toMatch(/ read back from [^…]+\.$/);
+});
+
+test('a disk that fails is one fault', async () => {
+  const { play } = await start();
+  expect((await play('disk n2 failing', 'set x 4'))?.text).toMatch(/^n2 got a failing disk and stopped\. /);
 });
 
 test('without a majority, the line says why there is no leader, and nothing about the writes', async () => {
