@@ -13,13 +13,12 @@ import {
   fsyncSync,
   openSync,
   readlinkSync,
-  renameSync,
-  rmSync,
   statSync,
   writeSync,
 } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
+import { removePath, renamePath } from '../storage/fs.ts';
 import type { Context, StopSignal } from './command.ts';
 import { CommandError, UsageError } from './failure.ts';
 import { type CliOutput, writeAll } from './output.ts';
@@ -79,7 +78,7 @@ export function resolveLinks(path: string): string {
 export function removeOnExit(path: string): () => void {
   const remove = (): void => {
     process.off('exit', remove);
-    rmSync(path, { recursive: true, force: true });
+    removePath(path);
   };
   process.on('exit', remove);
   return remove;
@@ -192,7 +191,7 @@ class AtomicFile implements OutputFile {
       closeSync(this.#descriptor);
       this.#isOpen = false;
       try {
-        renameSync(this.#temporaryPath, this.#path);
+        renamePath(this.#temporaryPath, this.#path);
       } catch (error) {
         // A file that is a mount point, as in a container, can be written but not replaced.
         if (getErrorCode(error) !== 'EBUSY') throw error;

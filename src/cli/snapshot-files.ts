@@ -1,9 +1,9 @@
 /** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
-import { existsSync, readdirSync, realpathSync, renameSync, rmdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { ClusterMetadata } from '../cluster/cluster-metadata.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
-import { NodeFileSystem } from '../storage/fs.ts';
+import { NodeFileSystem, removeEmptyDirectory, renamePath } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';
 import { BackupRestorer } from './offline/restore.ts';
 import type { Args } from './args.ts';
@@ -117,8 +117,8 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     }
     // The check is repeated because a store may have been started there in the meantime.
     if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
-    if (existsSync(directory)) rmdirSync(directory);
-    renameSync(temporaryDirectory, directory);
+    if (existsSync(directory)) removeEmptyDirectory(directory);
+    renamePath(temporaryDirectory, directory);
     progress.clear();
     const { clusterName } = identity;
     if (args.has('json'))

@@ -1,7 +1,8 @@
 /** Deletes the temporary directories of dead processes. */
-import { readdirSync, rmSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { removePath } from '../storage/fs.ts';
 import { isAbandoned } from './directory-lock.ts';
 import { TEMPORARY_PREFIX } from './temporary-directory.ts';
 
@@ -17,5 +18,5 @@ export async function removeAbandonedDirectories(): Promise<void> {
 }
 
 async function removeIfAbandoned(path: string): Promise<void> {
-  if (await isAbandoned(path)) rmSync(path, { recursive: true, force: true });
+  if (await isAbandoned(path)) removePath(path);
 }

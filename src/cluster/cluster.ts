@@ -1,7 +1,6 @@
 /**
  * A cluster in one process. It starts a thread for each node, connects the threads, injects faults, and restarts crashed nodes.
  */
-import { rmSync } from 'node:fs';
 import { join, resolve as absolute } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
@@ -18,7 +17,7 @@ import { LinkFaultTable, LINK_NODE_ID_MAX } from '../net/faults.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
-import { NodeFileSystem } from '../storage/fs.ts';
+import { NodeFileSystem, removePath } from '../storage/fs.ts';
 import type {
   AddNodeOptions,
   MemberChangeOptions,
@@ -421,7 +420,7 @@ export class Cluster implements ClusterHandle {
     // The node is marked as removed first, so that it is not started again even if the process crashes now.
     this.#metadata?.markRemoved(id);
     await node.stop();
-    if (!keepData) rmSync(node.directory, { recursive: true, force: true });
+    if (!keepData) removePath(node.directory);
     this.#nodes = this.#nodes.filter((each) => each !== node);
     for (const transport of this.#clients.values()) transport.remove(id);
     this.#network.remove(id);

@@ -13,7 +13,7 @@
  * contend and none holds the lock yet, the one with the lowest name keeps its lock file, and the others withdraw theirs and
  * retry.
  */
-import { existsSync, readdirSync, realpathSync, rmSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import type { Server } from 'node:net';
 import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
@@ -24,7 +24,7 @@ import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { LOCK_PREFIX, checkIsDataDirectory } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
-import { NodeFileSystem } from '../storage/fs.ts';
+import { NodeFileSystem, removePath } from '../storage/fs.ts';
 import { rejectOtherFormat } from './cluster-metadata.ts';
 import { readMountId } from './disk-kind.ts';
 import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.ts';
@@ -338,6 +338,5 @@ async function waitBeforeRetry(): Promise<void> {
 /** Deletes the contents of a data directory, except its lock. */
 export function emptyDirectory(path: string): void {
   if (!existsSync(path)) return;
-  for (const name of readdirSync(path))
-    if (!name.startsWith(LOCK_PREFIX)) rmSync(join(path, name), { recursive: true, force: true });
+  for (const name of readdirSync(path)) if (!name.startsWith(LOCK_PREFIX)) removePath(join(path, name));
 }

@@ -2,15 +2,14 @@
  * Creates temporary directories that are removed at exit. If the process is killed or the power fails, abandoned-directories.ts
  * removes them later.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { StorageError, getErrorMessage } from '../lib/errors.ts';
+import { removePath } from '../storage/fs.ts';
 
 /** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';
-/** Removal is retried, because a running thread may create a file while its directory is being removed. */
-const RETRIES_MAX = 3;
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
 const directories: Set<string> = new Set();
@@ -36,7 +35,7 @@ export function makeTemporaryDirectory(): string {
 
 /** Removes a directory that {@link makeTemporaryDirectory} has created. */
 export function removeTemporaryDirectory(path: string): void {
-  rmSync(path, { recursive: true, force: true });
+  removePath(path);
   directories.delete(path);
   if (directories.size > 0) return;
   process.off('exit', removeAll);
@@ -56,7 +55,7 @@ function handleSignal(signal: NodeJS.Signals): void {
 function removeAll(): void {
   for (const path of directories) {
     try {
-      rmSync(path, { recursive: true, force: true, maxRetries: RETRIES_MAX });
+      removePath(path);
     } catch {
       // The error is not worth reporting while the process exits.
     }

@@ -2,9 +2,10 @@
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import { lstatSync, rmSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { type ListenOptions, type Server, connect, createServer } from 'node:net';
 import { getErrorCode } from '../lib/errors.ts';
+import { removePath } from '../storage/fs.ts';
 import { type Address, ListenError, isSocketPath } from './address.ts';
 
 /**
@@ -42,7 +43,7 @@ async function removeStaleSocket(path: string): Promise<void> {
   const socket = connect(path);
   const code = await once(socket, 'connect').then(() => undefined, getErrorCode);
   socket.destroy();
-  if (code === 'ECONNREFUSED' && lstatSync(path).isSocket()) rmSync(path);
+  if (code === 'ECONNREFUSED' && lstatSync(path).isSocket()) removePath(path);
 }
 
 /** A port that is reserved for a server that starts later. The reservation does not keep the process alive. */

@@ -17,6 +17,8 @@ import {
   readSync,
   readdirSync,
   renameSync,
+  rmSync,
+  rmdirSync,
   statSync,
   statfsSync,
   unlinkSync,
@@ -77,12 +79,16 @@ const OPEN_FLAGS = {
   read: constants.O_RDONLY | SAFE_OPEN_FLAGS,
 } as const;
 
+/** Windows reports these codes while another program, such as a virus scanner or the search index, has a file open. */
+const HELD_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EBUSY', 'EACCES']);
+const HELD_WAIT_MS_MAX = 3000;
+
 /** Creates files with mode 0600 and directories with 0700, so that only the owner can read the data. */
 export class NodeFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const verb = mode === 'create' ? 'create' : 'open';
     return wrapErrors(verb, path, () => {
-      const descriptor = openSync(path, OPEN_FLAGS[mode], 0o600);
+      const descriptor = retryWhileHeld(() => openSync(path, OPEN_FLAGS[mode], 0o600));
       if (!fstatSync(descriptor).isFile()) {
         closeSync(descriptor);
         throw new Error('it is not a regular file');
@@ -105,11 +111,11 @@ export class NodeFileSystem implements FileSystem {
   }
 
   rename(from: string, to: string): void {
-    wrapErrors(`rename "${from}" to`, to, () => renameSync(from, to));
+    wrapErrors(`rename "${from}" to`, to, () => renamePath(from, to));
   }
 
   remove(path: string): void {
-    wrapErrors('remove', path, () => unlinkSync(path));
+    wrapErrors('remove', path, () => retryWhileHeld(() => unlinkSync(path)));
   }
 
   syncDirectory(path: string): void {
@@ -143,6 +149,38 @@ export function syncDirectory(path: string): boolean {
       closeSync(descriptor);
     }
   });
+}
+
+/** Renames a file or directory, and replaces a file at `to`. Like the next two functions, it throws the error of `node:fs`. */
+export function renamePath(from: string, to: string): void {
+  retryWhileHeld(() => renameSync(from, to));
+}
+
+/** Removes a file, or a directory with its contents. The path need not exist. */
+export function removePath(path: string): void {
+  // A running thread may create a file while its directory is being removed, and Windows lists a removed file until it is closed.
+  retryWhileHeld(() => rmSync(path, { recursive: true, force: true }), 'ENOTEMPTY');
+}
+
+export function removeEmptyDirectory(path: string): void {
+  retryWhileHeld(() => rmdirSync(path));
+}
+
+/**
+ * Repeats a call for a bounded time while Windows refuses it because of a held file, or while it fails with `transientCode`. The
+ * thread blocks meanwhile. A refused open, rename or removal has changed nothing. A failed sync has, and must never be repeated.
+ */
+export function retryWhileHeld<T>(call: () => T, transientCode?: string): T {
+  for (let waitedMs = 0, delayMs = 1; ; waitedMs += delayMs, delayMs++) {
+    try {
+      return call();
+    } catch (error) {
+      const code = getErrorCode(error) ?? '';
+      const isTransient = code === transientCode || (process.platform === 'win32' && HELD_CODES.has(code));
+      if (!isTransient || waitedMs >= HELD_WAIT_MS_MAX) throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, delayMs);
+    }
+  }
 }
 
 class NodeFile implements File {

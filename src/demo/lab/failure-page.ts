@@ -1,9 +1,10 @@
 /** Writes the HTML page in which a student steps through a failing run. */
-import { readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { sanitize } from '../../lib/text.ts';
+import { removePath } from '../../storage/fs.ts';
 import type { EmbeddedFailure, Failure } from './protocol.ts';
 
 const ROOT_TAG = '<div id="root"';
@@ -60,5 +61,5 @@ export async function writeFailurePage(failure: Failure, sourcePath: string): Pr
 export async function deleteFailurePage(sourcePath: string): Promise<void> {
   const path = getPagePath(sourcePath);
   const stats = await stat(path).catch(() => undefined);
-  if (stats?.isFile() && (await readFile(path, 'utf8')).includes(FAILURE_MARKER)) await rm(path, { force: true });
+  if (stats?.isFile() && (await readFile(path, 'utf8')).includes(FAILURE_MARKER)) removePath(path);
 }

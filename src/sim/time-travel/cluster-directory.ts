@@ -1,8 +1,8 @@
 /** The data directory of a simulated cluster that stores its data on disk. It is locked while in use. */
-import { cpSync, existsSync, rmSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { resolve as absolute, basename, join } from 'node:path';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
-import { NodeFileSystem } from '../../storage/fs.ts';
+import { NodeFileSystem, removePath } from '../../storage/fs.ts';
 import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
 import { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { DirectoryMirror } from './disk-directory.ts';
@@ -68,7 +68,7 @@ export class ClusterDirectory implements ClusterData {
     this.identity.markRemoved(id);
     this.#nodeLocks.get(id)?.release();
     this.#nodeLocks.delete(id);
-    if (!keepData) rmSync(this.identity.getNodeDirectory(id), { recursive: true, force: true });
+    if (!keepData) removePath(this.identity.getNodeDirectory(id));
   }
 
   restore(): void {

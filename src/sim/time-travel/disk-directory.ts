@@ -10,8 +10,6 @@ import {
   openSync,
   readFileSync,
   readdirSync,
-  renameSync,
-  rmSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
@@ -29,6 +27,7 @@ import { DATA_DIRECTORY, type DiskMirror } from '../engine/sim-disk.ts';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
 import { emptyDirectory } from '../../cluster/directory-lock.ts';
+import { removePath, renamePath } from '../../storage/fs.ts';
 
 type Entries = Directory['durable'];
 
@@ -74,9 +73,9 @@ export class DirectoryMirror implements DiskMirror {
         writeFileSync(`${path}${TEMPORARY_SUFFIX}`, readAll(computeContentAfterPowerCut(file)), {
           mode: 0o600,
         });
-        renameSync(`${path}${TEMPORARY_SUFFIX}`, path);
+        renamePath(`${path}${TEMPORARY_SUFFIX}`, path);
       }
-      for (const path of this.#files.keys()) if (!files.has(path)) rmSync(path, { force: true });
+      for (const path of this.#files.keys()) if (!files.has(path)) removePath(path);
       this.#files = files;
     });
   }

@@ -1,5 +1,5 @@
 /** The process of a live cluster. It starts and watches the threads, and checks the safety properties on the steps that they report. */
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { MessageChannel, Worker } from 'node:worker_threads';
 import { NODE_ACTION_TEXTS } from '../../../cluster/action-texts.ts';
@@ -7,6 +7,7 @@ import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import type { LinkView } from '../../../cluster/view.ts';
 import { at, unreachable } from '../../../lib/assert.ts';
 import { LinkFaultTable } from '../../../net/faults.ts';
+import { removePath } from '../../../storage/fs.ts';
 import type { Location } from '../code-error.ts';
 import { LATENCY_MS } from '../liveness.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
@@ -257,7 +258,7 @@ export class Supervisor {
   #tick(): void {
     if (!process.connected) {
       // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
-      rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
+      removePath(this.#directory);
       process.kill(process.pid, 'SIGKILL');
     }
     // A correct step may take longer when the log is long.

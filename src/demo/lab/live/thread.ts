@@ -1,9 +1,10 @@
 /** Runs one of the student's nodes in a worker thread, with real timers, MessagePorts to its peers, and a file for `persist`. */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
+import { decodeUtf8Lossy, encodeUtf8 } from '../../../lib/bytes.ts';
 import { Random } from '../../../lib/random.ts';
 import { LinkFaultTable } from '../../../net/faults.ts';
+import { type File, NodeFileSystem } from '../../../storage/fs.ts';
 import type { Location } from '../code-error.ts';
 import { loadProgram } from '../load-program.ts';
 import type { CodeError, Effect, Entry, NodeEvent, NodeState, StudentProgram } from '../protocol.ts';
@@ -80,6 +81,8 @@ export class NodeThread {
   readonly #cells: Int32Array;
   readonly #links: LinkFaultTable;
   readonly #program: StudentProgram;
+  /** The file stays open, so that no other program can hold up a step. Node.js closes it when the thread ends. */
+  readonly #stateFile: File;
   readonly #random = new Random(String(Math.random()));
   readonly #channels = new Map<number, Extract<ThreadInput, { peer: number }>>();
   readonly #timers = new Map<string, NodeJS.Timeout>();
@@ -96,6 +99,8 @@ export class NodeThread {
     this.#cells = config.cells;
     this.#links = new LinkFaultTable(config.links);
     this.#step = config.stepCount;
+    const fs = new NodeFileSystem();
+    this.#stateFile = fs.open(config.stateFile, fs.exists(config.stateFile) ? 'readWrite' : 'create');
     this.#program = loadProgram(config.path, {
       snapshot: config.snapshot,
       getLimitFactor: () => 1 + Math.floor(Atomics.load(this.#cells, CELL.entryCount) / ENTRIES_PER_LIMIT),
@@ -108,16 +113,16 @@ export class NodeThread {
   }
 
   run(): void {
-    const { id, snapshot, stateFile } = this.#config;
+    const { id, snapshot } = this.#config;
     const peers = NODE_IDS.filter((peer) => peer !== id);
     const isSnapshotMissing = snapshot.textByPath.size === 0;
     // The loader infers from the first object how the log is indexed, and that object must have no saved state.
     this.#execute({ kind: 'start', peers, savedState: undefined });
     if (isSnapshotMissing) return this.#report({ snapshot });
-    const [header = '{}', savedState] = existsSync(stateFile) ? readFileSync(stateFile, 'utf8').split('\n') : [];
+    const [header, savedState] = decodeUtf8Lossy(this.#stateFile.read(0, this.#stateFile.size())).split('\n');
     // The constructor may already send messages, so the ports are taken first.
     for (let queued; (queued = receiveMessageOnPort(this.#supervisor));) this.#receive(queued.message);
-    this.#handle({ kind: 'start', peers, savedState }, JSON.parse(header).cause);
+    this.#handle({ kind: 'start', peers, savedState }, JSON.parse(header || '{}').cause);
     this.#supervisor.on('message', (input: ThreadInput) => this.#receive(input));
   }
 
@@ -154,8 +159,8 @@ export class NodeThread {
     const saved = effects.findLast((effect) => effect.kind === 'persist');
     if (saved !== undefined) {
       // If a crash falls before the report, the next start reveals this step, and so it must wait for the same cause.
-      writeFileSync(`${this.#config.stateFile}.new`, `${JSON.stringify({ cause })}\n${saved.json}`);
-      renameSync(`${this.#config.stateFile}.new`, this.#config.stateFile);
+      // The end of a thread cannot split one system call. What a longer state has left after the second line is ignored.
+      this.#stateFile.write(encodeUtf8(`${JSON.stringify({ cause })}\n${saved.json}\n`), 0);
     }
     for (const effect of effects) {
       if (effect.kind !== 'setTimer' && effect.kind !== 'clearTimer') continue;
