@@ -1,11 +1,19 @@
 import { readFileSync, readdirSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { defaultExclude, defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
-const ROOT = fileURLToPath(new URL('.', import.meta.url));
+/** Vitest's module IDs and glob patterns separate folders with slashes, also on Windows. */
+function toSlashes(path: string): string {
+  return path.replaceAll(sep, '/');
+}
+
+const ROOT = toSlashes(fileURLToPath(new URL('.', import.meta.url)));
 const LONG_FILES = 'test/**/*.long.test.{ts,tsx}';
+
+/** The folders of test/ that `npm test` runs on Windows. Tests in other folders use signals, shells or symbolic links. */
+const PORTABLE_FOLDERS = ['lib', 'raft', 'kv', 'sim', 'demo/lessons'];
 
 /** These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle. */
 const QUICK_V8_FLAGS = [
@@ -24,7 +32,7 @@ const compiledSourcesPlugin = {
   enforce: 'pre',
   resolveId(source: string, importer: string | undefined): string | undefined {
     if (importer === undefined || !source.startsWith('.')) return undefined;
-    const path = resolve(dirname(importer), source);
+    const path = toSlashes(resolve(dirname(importer), source));
     // The sources of the web page are bundled and have no counterpart in dist/, so Vitest compiles them.
     if (!path.startsWith(`${ROOT}src/`) || dirname(path) === `${ROOT}src/demo/web`) return undefined;
     return `${ROOT}dist/${path.slice(ROOT.length).replace(/\.tsx?$/, '.js')}`;
@@ -73,8 +81,16 @@ class SlowFirstSequencer extends BaseSequencer {
 function listRandomizedFiles(): string[] {
   return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
     .filter((path) => /\.test\.tsx?$/.test(path))
-    .map((path) => `test/${path}`)
+    .map((path) => `test/${toSlashes(path)}`)
     .filter((path) => readFileSync(`${ROOT}${path}`, 'utf8').includes('support/iterations.ts'));
+}
+
+/** Returns the patterns of the test files to run, and tells the user if this system runs only a part of them. */
+function selectFiles(mode: string): string[] {
+  if (mode === 'long') return [LONG_FILES, ...listRandomizedFiles()];
+  if (mode !== 'quick' || process.platform !== 'win32') return ['test/**/*.test.{ts,tsx}'];
+  console.log(`On Windows, only the tests in ${PORTABLE_FOLDERS.join(', ')} run. Use WSL to run the rest.`);
+  return PORTABLE_FOLDERS.map((folder) => `test/${folder}/**/*.test.{ts,tsx}`);
 }
 
 // `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
@@ -84,7 +100,7 @@ export default defineConfig(({ mode }) => ({
   // Files in dist/ change only because a source file changed, which has already triggered a run.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {
-    include: mode === 'long' ? [LONG_FILES, ...listRandomizedFiles()] : ['test/**/*.test.{ts,tsx}'],
+    include: selectFiles(mode),
     exclude: mode === 'quick' ? [...defaultExclude, LONG_FILES] : defaultExclude,
     globalSetup: ['test/support/build.ts'],
     // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.
