@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { renderUnicodeCompact } from 'uqr';
 import { run } from '../../src/cli/main.ts';
 import { getOpenCommand } from '../../src/cli/open-browser.ts';
+import { requireLinux } from '../support/requirements.ts';
 import { type FakeContextOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
 
@@ -70,7 +71,8 @@ test.each(['no-such-browser', `"${process.execPath}" -e process.exit(3)`])(
   },
 );
 
-test.runIf(process.platform === 'linux')('opens a browser only when run in a terminal', async () => {
+// Only Linux opens links with xdg-open.
+test('opens a browser only when run in a terminal', requireLinux(), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-learn-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const env = { DISPLAY: ':0', PATH: folder, OPENED: join(folder, 'opened') };

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../src/lib/nearest.ts';
 import { CliOutput, FileSink, formatSafeJson } from '../../src/cli/output.ts';
+import { requireLinux } from '../support/requirements.ts';
 import { MemorySink, createFakeContext } from './fake-context.ts';
 
 describe('CliOutput', () => {
@@ -19,7 +20,8 @@ describe('CliOutput', () => {
     expect(out.isClosed).toBe(true);
   });
 
-  test('a write to standard output that fails on a full disk is reported, and the command exits with 1', async () => {
+  // Only Linux has /dev/full.
+  test('a full disk under standard output is reported, and the command exits with 1', requireLinux(), async () => {
     const descriptor = openSync('/dev/full', 'w');
     const context = { ...createFakeContext({}), out: new CliOutput(new FileSink(descriptor)) };
     expect(await run(['--version'], context)).toBe(1);

@@ -5,6 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { requireLinux } from '../support/requirements.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
 
@@ -17,7 +18,7 @@ describe('DirectoryLock.take()', () => {
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGKILL');
     expect(await tryLock(directory)).toBe('taken');
-    expect(execFileSync('ps', ['-o', 'stat=', '-p', String(pid)], { encoding: 'utf8' })).toMatch(/^Z/);
+    await expect.poll(() => execFileSync('ps', ['-o', 'stat=', '-p', String(pid)], { encoding: 'utf8' })).toMatch(/^Z/);
     expect(listLocks(directory)).toEqual([]);
   });
 
@@ -56,7 +57,8 @@ describe('DirectoryLock.take()', () => {
     expect(await tryLock(directory)).toBe('taken');
   });
 
-  test('ignores lock files that were copied with a directory', async () => {
+  // The `cp` of macOS does not copy sockets.
+  test('ignores lock files that were copied with a directory', requireLinux(), async () => {
     const root = temporaryDirectory();
     const lock = await DirectoryLock.take(`${root}/original`);
     execFileSync('cp', ['-a', `${root}/original`, `${root}/copy`]);

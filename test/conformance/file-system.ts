@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
+import { requireLinux } from '../support/requirements.ts';
 
 /** A file system to test, and an existing empty directory on it. */
 export interface FileSystemSubject {
@@ -162,7 +163,8 @@ export function describeFileSystem(name: string, createSubject: () => FileSystem
       expect(() => fs.syncDirectory(resolvePath('missing'))).toThrow(/ENOENT/);
     });
 
-    test('syncDirectory() succeeds on a file system that does not support syncing directories', () => {
+    // Only Linux has a well-known directory that cannot be synced.
+    test('syncDirectory() succeeds on a file system that does not support syncing directories', requireLinux(), () => {
       expect(fs.list(subject.unsyncableDirectory).length).toBeGreaterThan(0);
       fs.syncDirectory(subject.unsyncableDirectory);
     });

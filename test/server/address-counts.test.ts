@@ -1,6 +1,7 @@
 /** Each remote address has a connection limit. Local clients are exempt. */
 import { connect } from 'node:net';
 import { describe, expect, test } from 'vitest';
+import { requireLinux } from '../support/requirements.ts';
 import { FakeService } from './fake-service.ts';
 import { AddressCounts } from '../../src/server/node-server.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -44,11 +45,8 @@ function openConnection(
   });
 }
 
-/*
- * These tests simulate remote clients by connecting from other loopback addresses, such as 127.0.0.2. Linux provides all of
- * 127.0.0.0/8. On other systems, add an address with `ifconfig lo0 alias 127.0.0.2`.
- */
-describe('a server with remote clients', () => {
+// These tests simulate remote clients by connecting from other loopback addresses, such as 127.0.0.2, which only Linux provides.
+describe('a server with remote clients', requireLinux(), () => {
   const service = new FakeService();
 
   test('rejects an address that has reached its limit, and serves other addresses', async () => {

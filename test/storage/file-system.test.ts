@@ -22,8 +22,7 @@ function createTemporaryDirectory(): { readonly root: string; readonly dispose: 
 
 describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
-  // Only Linux has a well-known directory that cannot be synced.
-  unsyncableDirectory: process.platform === 'linux' ? '/proc/self' : '.',
+  unsyncableDirectory: '/proc/self',
   ...createTemporaryDirectory(),
 }));
 describeFileSystem('CrashFileSystem', () => {
@@ -40,7 +39,7 @@ describeFileSystem('CrashFileSystem', () => {
   };
 });
 
-describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
+describe('NodeFileSystem', () => {
   test('creates files and directories that only the owner can access', () => {
     const { root, dispose } = createTemporaryDirectory();
     const fs = new NodeFileSystem();

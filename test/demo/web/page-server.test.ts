@@ -10,6 +10,7 @@ import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
+import { requireLinux } from '../../support/requirements.ts';
 
 const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
@@ -195,7 +196,7 @@ test('at its limit, closes the oldest idle connection to serve a student at the 
 });
 
 // Only Linux has more than one loopback address by default.
-test.runIf(process.platform === 'linux')('an address that opens many connections loses only its own', async () => {
+test('an address that opens many connections loses only its own', requireLinux(), async () => {
   await restartWith({ connectionsMax: 4 });
   const student = await openSocket();
   const flood: Socket[] = [];
