@@ -27,7 +27,7 @@ import { DATA_DIRECTORY, type DiskMirror } from '../engine/sim-disk.ts';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX } from '../../storage/files.ts';
 import { emptyDirectory } from '../../cluster/directory-lock.ts';
-import { removePath, renamePath } from '../../storage/fs.ts';
+import { removePath, renamePath, retryWhileHeld } from '../../storage/fs.ts';
 
 type Entries = Directory['durable'];
 
@@ -35,8 +35,6 @@ export class DirectoryMirror implements DiskMirror {
   readonly #path: string;
   /** The mirrored files, by path. */
   #files: ReadonlyMap<string, DiskFile> = new Map();
-  /** The last written file stays open, because the next write usually goes to the same file. */
-  #openFile: { readonly file: DiskFile; readonly descriptors: readonly number[] } | undefined;
 
   /** @param path the directory, which need not exist yet */
   constructor(path: string) {
@@ -56,14 +54,13 @@ export class DirectoryMirror implements DiskMirror {
   onFileSynced(file: DiskFile, changes: readonly DataChange[]): void {
     if (changes.length === 0) return;
     this.#wrapErrors(() => {
-      for (const descriptor of this.#openDescriptors(file))
-        for (const change of changes) applyChange(descriptor, change);
+      // A file may have two paths if a power cut interrupted a rename.
+      for (const [path, each] of this.#files) if (each === file) applyChanges(path, changes);
     });
   }
 
   onDirectorySynced(root: Directory): void {
     this.#wrapErrors(() => {
-      this.#closeOpenFile();
       if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
       const files = new Map(this.#walkDataFiles(root));
       for (const [path, file] of files) {
@@ -80,20 +77,6 @@ export class DirectoryMirror implements DiskMirror {
     });
   }
 
-  /** Opens a descriptor for each path of a file. A file may have two paths if a power cut interrupted a rename. */
-  #openDescriptors(file: DiskFile): readonly number[] {
-    if (this.#openFile?.file === file) return this.#openFile.descriptors;
-    this.#closeOpenFile();
-    const paths = [...this.#files].flatMap(([path, each]) => (each === file ? [path] : []));
-    this.#openFile = { file, descriptors: paths.map((path) => openSync(path, 'r+')) };
-    return this.#openFile.descriptors;
-  }
-
-  #closeOpenFile(): void {
-    for (const descriptor of this.#openFile?.descriptors ?? []) closeSync(descriptor);
-    this.#openFile = undefined;
-  }
-
   *#walkDataFiles(root: Directory): Iterable<readonly [string, DiskFile]> {
     const data = root.durable.get(DATA_DIRECTORY);
     if (data?.kind === 'directory') yield* walkFiles(this.#path, data);
@@ -107,6 +90,16 @@ export class DirectoryMirror implements DiskMirror {
         cause: error,
       });
     }
+  }
+}
+
+/** The file does not stay open, because Windows cannot remove a directory that has an open file. */
+function applyChanges(path: string, changes: readonly DataChange[]): void {
+  const descriptor = retryWhileHeld(() => openSync(path, 'r+'));
+  try {
+    for (const change of changes) applyChange(descriptor, change);
+  } finally {
+    closeSync(descriptor);
   }
 }
 

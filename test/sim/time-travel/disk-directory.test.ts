@@ -1,7 +1,16 @@
 /** Tests that the real directory that mirrors a simulated disk always holds exactly the durable content of that disk. */
-import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { DirectoryMirror } from '../../../src/sim/time-travel/disk-directory.ts';
 import { at } from '../../../src/lib/assert.ts';
@@ -10,6 +19,7 @@ import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { StorageError } from '../../../src/lib/errors.ts';
 import type { File } from '../../../src/storage/fs.ts';
+import { requireLinux } from '../../support/requirements.ts';
 
 const folders: string[] = [];
 afterEach(() => {
@@ -29,7 +39,7 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
   return new Map(
     files
       .map(({ parentPath, name }) => join(parentPath, name))
-      .map((file) => [file.slice(path.length + 1), readFileSync(file, 'hex')] as const)
+      .map((file) => [file.slice(path.length + 1).replaceAll(sep, '/'), readFileSync(file, 'hex')] as const)
       .toSorted(([a], [b]) => (a < b ? -1 : 1)),
   );
 }
@@ -99,6 +109,22 @@ test.each([1, 2, 3, 4])('DiskDirectory mirrors random operations on the disk, wi
   expect(readRealFiles(path).size).toBeGreaterThan(0);
   const reopenedDisk = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
   expect(readDurableFiles(reopenedDisk.fs)).toEqual(readRealFiles(path));
+});
+
+// Windows cannot remove a directory while a file in it is open. Only Linux lists the open files of a process.
+test('DirectoryMirror leaves no file open', requireLinux(), () => {
+  const path = createTempDirectory();
+  const { fs } = new SimDisk({ seed: 'test', mirror: new DirectoryMirror(path) });
+  fs.makeDirectory('data');
+  fs.syncDirectory('');
+  const file = fs.open('data/a', 'create');
+  fs.syncDirectory('data');
+  file.write(Uint8Array.of(7), 0);
+  file.sync();
+  expect(readRealFiles(path).get('a')).toBe('07');
+  const links = readdirSync('/proc/self/fd').map((descriptor) => `/proc/self/fd/${descriptor}`);
+  const openPaths = links.filter((link) => existsSync(link)).map((link) => readlinkSync(link));
+  expect(openPaths).not.toContain(realpathSync(join(path, 'a')));
 });
 
 test('DirectoryMirror empties a wiped directory, except for its lock', () => {
