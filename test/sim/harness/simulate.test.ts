@@ -37,7 +37,9 @@ test('simulate() rethrows the error of a failed test, and adds the seed and the 
     'b        visits=1',
     'test     get visits → 1',
   ]);
-  expect(replayHint).toMatch(/OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/);
+  expect(replayHint).toMatch(
+    /OXIDE_SEED=1\n.*npx oxide-kv replay node_modules[/\\]\.cache[/\\]oxide-kv[/\\]seed-1-\w{4}\.okv/,
+  );
 });
 
 test('the replay file of a failure reproduces what the store did', async () => {
