@@ -1,22 +1,30 @@
 /**
- * Checks that the demo works as users get it, on Linux, macOS and Windows: packs the built package, installs it in an empty
- * directory, starts the demo, waits for a leader, writes a key from another process, and quits. Run `npm run build` first.
+ * Checks what a workshop does, on Linux, macOS and Windows: the demo, `learn`, the lab and `serve`. Run `npm run build` first.
+ *
+ * Usage: node .ci/smoke-demo.mjs [FOLDER]
+ *
+ * Without FOLDER, it packs this clone and installs the package in an empty directory, as users get it. FOLDER is a built clone or an
+ * installed package, which is used as it is.
  */
 import assert from 'node:assert/strict';
-import { execFileSync, execSync, spawn } from 'node:child_process';
+import { execSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { get } from 'node:http';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { stripVTControlCharacters } from 'node:util';
+import { gunzipSync } from 'node:zlib';
 
+const ROOT = fileURLToPath(new URL('..', import.meta.url));
 const TIMEOUT_MS = 60_000;
-const BIN = join('node_modules', 'oxide-kv', 'bin', 'oxide-kv.mjs');
 
 /**
- * CI runners have no terminal, and Node.js cannot create one. This script makes the demo treat its pipes as a terminal, so that
+ * CI runners have no terminal, and Node.js cannot create one. This script makes a command treat its pipes as a terminal, so that
  * it loads Ink.
  */
 const PRETEND_TERMINAL = `
@@ -36,71 +44,189 @@ function runNpm(words, cwd) {
   });
 }
 
+/** Returns the path of the installed launcher. */
 function install(folder) {
-  const root = fileURLToPath(new URL('..', import.meta.url));
-  runNpm(`pack --ignore-scripts --pack-destination "${folder}"`, root);
+  runNpm(`pack --ignore-scripts --pack-destination "${folder}"`, ROOT);
   const [tarball] = readdirSync(folder);
   writeFileSync(join(folder, 'package.json'), '{ "private": true }');
   runNpm(`install ./${tarball} --prefer-offline --no-audit --no-fund`, folder);
+  return join(folder, 'node_modules/oxide-kv/bin/oxide-kv.mjs');
 }
 
-async function findFreePort() {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address();
-  await once(server.close(), 'close');
-  return port;
-}
+/** A running `oxide-kv` command. A wait that fails shows the end of the command's output. */
+class Command {
+  #name;
+  #child;
+  #closed;
+  #isClosed = false;
+  #output = '';
+  /** The length that the output had when the last key was pressed. */
+  #pressedAtOffset = 0;
 
-async function checkDemo(folder) {
-  const data = join(folder, 'temporary');
-  mkdirSync(data);
-  writeFileSync(
-    join(folder, 'terminal.cjs'),
-    `if (require('node:worker_threads').isMainThread) {${PRETEND_TERMINAL}}`,
-  );
-  const words = ['--require', './terminal.cjs', BIN, 'demo', '--client-port', String(await findFreePort())];
-  const demo = spawn(process.execPath, words, {
-    cwd: folder,
-    env: { ...process.env, TERM: 'xterm', NO_COLOR: '1', TMPDIR: data, TEMP: data, TMP: data },
-    stdio: ['pipe', 'pipe', 'inherit'],
-    // If this script runs in the background of a terminal, a demo in the same session would print plain lines.
-    detached: process.platform !== 'win32',
-    timeout: 3 * TIMEOUT_MS,
-    killSignal: 'SIGKILL',
-  });
-  const closed = once(demo, 'close');
-  let output = '';
-  demo.stdout.setEncoding('utf8').on('data', (text) => (output += text));
-  const waitFor = async (pattern) => {
+  constructor(name, nodeArgs, options) {
+    this.#name = name;
+    // If this script runs in the background of a terminal, a dashboard in the same session would print plain lines.
+    this.#child = spawn(process.execPath, nodeArgs, { ...options, detached: process.platform !== 'win32' });
+    this.#closed = once(this.#child, 'close').then(() => (this.#isClosed = true));
+    for (const stream of [this.#child.stdout, this.#child.stderr])
+      stream.setEncoding('utf8').on('data', (text) => (this.#output += text));
+    // A key for a command that has ended is lost, and the next wait says why the command ended.
+    this.#child.stdin.on('error', () => undefined);
+  }
+
+  press(keys) {
+    this.#pressedAtOffset = this.#output.length;
+    this.#child.stdin.write(keys);
+    return this;
+  }
+
+  /** Returns the first match in the output that followed the last key. */
+  waitFor(pattern) {
+    return this.#poll(`print ${pattern}`, () => pattern.exec(this.#output.slice(this.#pressedAtOffset)));
+  }
+
+  async waitForExit(code) {
+    await this.#poll(`exit with ${code}`, () => this.#isClosed && this.#child.exitCode === code);
+    return this;
+  }
+
+  async kill() {
+    this.#child.kill('SIGKILL');
+    await this.#closed;
+  }
+
+  async #poll(expectation, check) {
     const deadlineMs = Date.now() + TIMEOUT_MS;
-    while (!pattern.test(output)) {
-      assert(demo.exitCode === null && Date.now() < deadlineMs, `No ${pattern} in:\n${output.slice(-8000)}`);
-      await sleep(100);
+    for (;;) {
+      const result = check();
+      if (result) return result;
+      if (this.#isClosed || Date.now() > deadlineMs) {
+        const state = this.#isClosed ? `ended with ${this.#child.exitCode ?? this.#child.signalCode}` : 'still runs';
+        const output = stripVTControlCharacters(this.#output).slice(-8000);
+        throw new Error(`"${this.#name}" did not ${expectation}, and ${state}:\n${output}`);
+      }
+      await sleep(50);
     }
-    return pattern.exec(output);
-  };
-  try {
-    await waitFor(/★ LEADER/);
-    // The demo takes other ports if one of ours is in use.
-    const [endpoint] = await waitFor(/127\.0\.0\.1:\d+/);
-    execFileSync(process.execPath, [BIN, 'set', 'airport', 'lisbon', '-e', endpoint], { cwd: folder });
-    await waitFor(/airport.*lisbon/);
-    assert.equal(readdirSync(data).length, 1, 'The demo has a temporary directory');
-    demo.stdin.write('q');
-    assert.deepEqual(await closed, [0, null]);
-    assert.deepEqual(readdirSync(data), [], 'The demo has removed its data');
-  } finally {
-    demo.kill('SIGKILL');
-    await closed;
   }
 }
 
+/** A student's working directory and temporary directory, and the commands that were started there. */
+class Workplace {
+  #bin;
+  #commands = [];
+
+  constructor(bin, folder) {
+    this.#bin = bin;
+    // Home directories often have a space or an accent in their names.
+    this.directory = join(folder, 'Zoë Smith');
+    this.temporaryDirectory = join(this.directory, 'temporary');
+    mkdirSync(this.temporaryDirectory, { recursive: true });
+    const preload = `if (require('node:worker_threads').isMainThread) {${PRETEND_TERMINAL}}`;
+    writeFileSync(join(this.directory, 'terminal.cjs'), preload);
+  }
+
+  start(words, { hasTerminal = false } = {}) {
+    const temporary = this.temporaryDirectory;
+    const env = { ...process.env, TERM: 'xterm', NO_COLOR: '1', TMPDIR: temporary, TEMP: temporary, TMP: temporary };
+    const nodeArgs = [...(hasTerminal ? ['--require', './terminal.cjs'] : []), this.#bin, ...words.split(' ')];
+    const command = new Command(`oxide-kv ${words}`, nodeArgs, { cwd: this.directory, env });
+    this.#commands.push(command);
+    return command;
+  }
+
+  run(words, exitCode = 0) {
+    return this.start(words).waitForExit(exitCode);
+  }
+
+  async killAll() {
+    await Promise.all(this.#commands.map((command) => command.kill()));
+  }
+}
+
+/** Crashes the leader in a dashboard, waits for its successor, and restarts the crashed node. */
+async function crashAndRestart(dashboard) {
+  await dashboard.press('c').waitFor(/Leader n\d crashed\. n\d took over/);
+  await dashboard.press('r').waitFor(/HEALTHY/);
+}
+
+async function quit(dashboard, { temporaryDirectory }) {
+  assert.equal(readdirSync(temporaryDirectory).length, 1, 'The cluster has a temporary directory');
+  await dashboard.press('q').waitForExit(0);
+  assert.deepEqual(readdirSync(temporaryDirectory), [], 'The cluster has removed its data');
+}
+
+async function checkDemo(workplace) {
+  const demo = workplace.start('demo --client-port 0', { hasTerminal: true });
+  await demo.waitFor(/HEALTHY/);
+  const [, endpoint] = await demo.waitFor(/(127\.0\.0\.1:\d+)\D/);
+  await workplace.run(`set airport lisbon -e ${endpoint}`);
+  await demo.waitFor(/airport.*lisbon/);
+  await crashAndRestart(demo);
+  await quit(demo, workplace);
+}
+
+async function checkLearn(workplace) {
+  const [, link] = await workplace.start('learn --port 0').waitFor(/^Open (http:\S+)\s/m);
+  // `fetch` and the default agent turn on TCP keep-alive before they connect, which Wine refuses.
+  const options = { agent: false, headers: { 'accept-encoding': 'gzip' }, signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const [response] = await once(get(link, options), 'response');
+  assert.equal(response.statusCode, 200);
+  const page = gunzipSync(await buffer(response)).toString();
+  assert(page.includes('<title>Oxide-KV') && page.includes('<script'), `This is not the page: ${page.slice(0, 200)}`);
+}
+
+async function checkLab(workplace) {
+  await workplace.run('lab init');
+  const check = await workplace.run('lab --once', 1);
+  await check.waitFor(/✗ Stage 1, election: .*no leader/);
+}
+
+async function checkLabRun(workplace) {
+  // Editors on Windows end lines with CRLF.
+  const solution = readFileSync(join(ROOT, 'test/demo/lab/solutions/reference.ts'), 'utf8');
+  writeFileSync(join(workplace.directory, 'raft.ts'), solution.replaceAll(/\r?\n/g, '\r\n'));
+  const lab = workplace.start('lab run', { hasTerminal: true });
+  await lab.waitFor(/HEALTHY/);
+  await crashAndRestart(lab);
+  // The lab does not repeat a command, so a change of the leader may lose one. The load sends new commands until one is applied.
+  await lab.press('w').waitFor(/\S( +=){5}/);
+  await quit(lab, workplace);
+}
+
+async function checkServe(workplace) {
+  const serve = async () => {
+    const server = workplace.start('serve --client-port 0 --json');
+    const [line] = await server.waitFor(/^\{"event":"ready".*\n/m);
+    return { server, endpoint: JSON.parse(line).nodes[0].client };
+  };
+  const first = await serve();
+  await workplace.run(`set airport lisbon -e ${first.endpoint}`);
+  await first.server.kill();
+  const second = await serve();
+  const reader = await workplace.run(`get airport -e ${second.endpoint}`);
+  await reader.waitFor(/^lisbon$/m);
+}
+
+const CHECKS = { demo: checkDemo, learn: checkLearn, lab: checkLab, 'lab run': checkLabRun, serve: checkServe };
+
+const [builtFolder] = process.argv.slice(2);
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-smoke-'));
 try {
-  install(folder);
-  await checkDemo(folder);
-  process.stdout.write(`The packed demo works on ${process.platform}\n`);
+  // The launcher of a clone is bypassed, because it would replace dependencies that were installed for another system.
+  const bin = builtFolder === undefined ? install(folder) : resolve(builtFolder, 'dist/bin/oxide-kv.js');
+  for (const [name, check] of Object.entries(CHECKS)) {
+    const workplace = new Workplace(bin, join(folder, name));
+    try {
+      await check(workplace);
+      process.stdout.write(`${name} works on ${process.platform} with Node.js ${process.version}\n`);
+    } catch (error) {
+      // The other checks still run, so that one run on a system that is not at hand shows all that fails there.
+      process.exitCode = 1;
+      process.stdout.write(`${name} fails: ${error.stack}\n`);
+    } finally {
+      await workplace.killAll();
+    }
+  }
 } finally {
-  rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  await rm(folder, { recursive: true, force: true, maxRetries: 5 });
 }

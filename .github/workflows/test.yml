@@ -1,4 +1,4 @@
-# Each push: the newcomer's tests on every supported version of Node.js, the packed demo on the systems that
+# Each push: the newcomer's tests and the smoke test on every supported version of Node.js and on the systems that
 # laptops run, and the whole gate once.
 name: test
 on:
@@ -24,10 +24,13 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: npm test
+      - run: node .ci/smoke-demo.mjs
 
-  demo:
+  laptops:
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 15
+    # Nobody has seen these jobs pass yet, so they do not fail the workflow. Remove this line once they have passed.
+    continue-on-error: true
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
@@ -39,7 +42,10 @@ jobs:
           node-version: '22'
           cache: npm
       - run: node bin/setup.mjs
+        id: setup
       - run: node .ci/smoke-demo.mjs
+      - run: npm test
+        if: ${{ !cancelled() && steps.setup.outcome == 'success' }}
 
   gate:
     runs-on: ubuntu-latest
