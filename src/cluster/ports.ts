@@ -2,13 +2,14 @@
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
-import { type PortReservation, reservePort } from '../net/listen.ts';
+import { type PortReservation, canListenOn, reservePort } from '../net/listen.ts';
 import type { ClientPortOptions } from './api.ts';
 import type { ClientPortSettings } from './control.ts';
 
 const DEFAULT_HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
-/** The maximum number of port ranges to try. Each range has one port per node. */
+const UNPRIVILEGED_PORT_MIN = 1024;
+/** After this many port ranges, the system chooses the ports. Each range has one port per node. */
 const PORT_RANGES_MAX = 100;
 
 /**
@@ -35,18 +36,19 @@ export class ClientPorts {
   }
 
   /**
-   * Reserves a port for each id up to `nodeCount`. Throws `unavailable` if no range of free ports is found. With `strict`, it
-   * throws as soon as one port is taken.
+   * Reserves a port for each id up to `nodeCount`, and skips ranges with a port that is blocked for any reason. Throws
+   * `unavailable` if the host cannot be used, if `basePort` needs privileges, or, with `strict`, as soon as one port is blocked.
    */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = DEFAULT_HOST, strict = false, forward = true } = options;
-    for (let rangeIndex = 0; rangeIndex < PORT_RANGES_MAX; rangeIndex++) {
-      const firstPort = basePort + rangeIndex * nodeCount;
-      const lastPort = firstPort + nodeCount - 1;
-      if (lastPort > PORT_MAX) break;
-      const notice =
-        rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
+    if (basePort + nodeCount - 1 > PORT_MAX)
+      throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
+    for (let rangeIndex = 0; ; rangeIndex++) {
+      const lastPort = basePort + (rangeIndex + 1) * nodeCount - 1;
+      const firstPort = rangeIndex < PORT_RANGES_MAX && lastPort <= PORT_MAX ? lastPort - nodeCount + 1 : 0;
+      const choice = firstPort === 0 ? 'any free ports' : `${firstPort}–${lastPort}`;
+      const notice = rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${choice}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
       // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first port
@@ -55,9 +57,10 @@ export class ClientPorts {
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       if (failure === undefined) return ports;
       ports.close();
-      if (strict || failure.code !== 'EADDRINUSE') throw new OxideError('unavailable', failure.message);
+      const needsPrivileges = failure.code === 'EACCES' && firstPort < UNPRIVILEGED_PORT_MIN;
+      if (strict || firstPort === 0 || needsPrivileges || !(await canListenOn(host)))
+        throw new OxideError('unavailable', failure.message);
     }
-    throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
   }
 
   get(id: number): ClientPortSettings | undefined {

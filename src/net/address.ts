@@ -57,6 +57,7 @@ export function resolveReportedAddress(dialledEndpoint: string, reportedText: st
 
 const LISTEN_FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['EADDRINUSE', 'the port is taken'],
+  ['EACCES', 'permission denied; the port is reserved by the system, or needs privileges'],
   ['EADDRNOTAVAIL', 'this machine does not have that address'],
   ['ERR_SOCKET_BAD_PORT', 'the highest port is 65535'],
 ]);

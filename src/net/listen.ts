@@ -82,6 +82,13 @@ export async function reservePort(address: Address): Promise<PortReservation> {
   }
 }
 
+/** Whether any port can be opened on a host. If so, a failure to listen concerns only its port, whatever its error code is. */
+export async function canListenOn(host: string): Promise<boolean> {
+  const reservation = await reservePort({ host, port: 0 }).catch(() => undefined);
+  reservation?.release();
+  return reservation !== undefined;
+}
+
 /**
  * Checks that a TCP port can be bound, without listening on it. In Node.js, the only way to bind without listening is to make an
  * outgoing connection, so this function connects the port to itself.

@@ -26,7 +26,7 @@ test('serves the page on loopback until Ctrl-C, and a second server reports that
   const learn = new CliProcess(['learn', '--port', '0']);
   const [, address = '', port = ''] = await learn.waitForOutput(/^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/);
   expect(await (await fetch(address)).text()).toContain('<title>');
-  expect((await runInProcess(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
+  expect((await runInProcess(['learn', '--port', port])).err).toMatch(/the port is taken.*another --host or --port/);
   expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { ClientPorts } from '../../src/cluster/ports.ts';
+import { blockPorts } from '../support/blocked-ports.ts';
 import { findFreePorts } from '../support/ports.ts';
 
 async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Promise<ClientPorts> {
@@ -67,3 +68,28 @@ test.each(['127.0.0.1', '0.0.0.0', 'localhost'])(
     await expect(reserve({ host, basePort: port, strict: true }, 1)).rejects.toThrow(/is taken/);
   },
 );
+
+test.each(['EACCES', 'EADDRNOTAVAIL', 'EPERM'])(
+  'a port that fails with %s is skipped, unless strict is set',
+  async (code) => {
+    const basePort = await findFreePorts(4);
+    blockPorts(basePort + 1, basePort + 1, code);
+    expect((await reserve({ basePort }, 2)).get(1)?.port).toBe(basePort + 2);
+    await expect(reserve({ basePort: basePort + 1, strict: true }, 1)).rejects.toThrow(
+      `Cannot listen on 127.0.0.1:${basePort + 1}: `,
+    );
+  },
+);
+
+test('the system chooses the ports if all ranges are blocked', async () => {
+  blockPorts(2000, 2999, 'EACCES');
+  const ports = await reserve({ basePort: 2000 }, 3);
+  expect(ports.notice).toMatch(/using any free ports/);
+  expect(ports.get(3)?.port).toBeGreaterThan(2999);
+});
+
+test('a privileged port and an address of another machine are reported, because the next port would not help', async () => {
+  blockPorts(1, 1023, 'EACCES');
+  await expect(reserve({ basePort: 1023 }, 1)).rejects.toThrow(/:1023: permission denied/);
+  await expect(reserve({ host: '192.0.2.1', basePort: 2000 }, 1)).rejects.toThrow(/:2000: this machine does not have/);
+});

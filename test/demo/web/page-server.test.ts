@@ -11,6 +11,7 @@ import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { requireLinux } from '../../support/requirements.ts';
+import { blockPorts } from '../../support/blocked-ports.ts';
 
 const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
@@ -217,4 +218,12 @@ test('closes a connection that sends its request headers too slowly', async () =
   const socket = await openSocket();
   socket.write('GET / HTTP/1.1\r\nX-Slow: ');
   await expect.poll(() => socket.writable && socket.write('x')).toBe(false);
+});
+
+test('the server skips blocked default ports, and reports a blocked port that was asked for', async () => {
+  blockPorts(9000, 9099, 'EACCES');
+  const movedServer = await PageServer.start({ host: '127.0.0.1', port: undefined });
+  onTestFinished(() => movedServer.close());
+  expect(Number(new URL(movedServer.studentUrl).port)).toBeGreaterThan(9099);
+  await expect(PageServer.start({ host: '127.0.0.1', port: 9080 })).rejects.toThrow(/:9080: permission denied.*--port/);
 });

@@ -17,10 +17,11 @@ import { encode } from 'uqr';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
+import { canListenOn, listenOn } from '../../../net/listen.ts';
 import { Classroom, findLargestGroup, isLoopbackUrl, parseReport } from '../../lessons/classroom.ts';
 
-/** If the default port is in use, the server takes the next free one. */
-const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
+/** If the default port is blocked, the server takes the next free one. In the end, the system chooses. */
+const DEFAULT_PORTS = [...Array.from({ length: 10 }, (_, i) => 9080 + i), 0];
 /** A connection is closed after `idleMs` without traffic, or if its request headers are not complete after `headersMs`. */
 const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>> = {
   connectionsMax: 1000,
@@ -46,7 +47,7 @@ const HEADERS: Readonly<Record<string, string>> = {
 interface PageServerOptions {
   /** The host name or address to listen on. */
   readonly host: string;
-  /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089. */
+  /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089, or else any. */
   readonly port: number | undefined;
   /** The host name or the whole URL at which students reach the server. The server accepts its host in the `Host` header. */
   readonly name?: string | undefined;
@@ -96,19 +97,14 @@ export class PageServer {
       const server = createServer(httpOptions).setTimeout(idleMs);
       limitConnections(server, connectionsMax);
       try {
-        // The error listener is never removed, because later errors affect only one connection and must not end the process.
-        await new Promise<void>((resolve, fail) => {
-          server.on('error', fail).listen(port, options.host, BACKLOG, resolve);
-        });
+        await listenOn(server, { host: options.host, port }, { backlog: BACKLOG });
         return new PageServer(server, html, options);
       } catch (error) {
         failure = error;
-        if (!(error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')) break;
+        if (!(await canListenOn(options.host))) break;
       }
     }
-    throw new Error(`Cannot serve the page: ${getErrorMessage(failure)}. Choose another --host or --port`, {
-      cause: failure,
-    });
+    throw new Error(`${getErrorMessage(failure)}. Choose another --host or --port`, { cause: failure });
   }
 
   /** Ends every connection and stops listening. */
