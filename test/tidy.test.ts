@@ -117,6 +117,16 @@ describe('the sources', () => {
     expect([...sources.keys()].filter((path) => !usedPaths.has(path))).toEqual([]);
   });
 
+  test('rename and remove files only through storage/fs.ts, which waits while another program holds a file', () => {
+    // Without named imports, the functions that a file uses could not be seen.
+    const rawImportPattern =
+      /import (?:[\w*][^;]*|\{[^}]*\b(?:rename|unlink|rm|rmdir|promises)(?:Sync)?\b[^}]*\}) from '(?:node:)?fs\b|\('node:fs\b/;
+    const matchingPaths = [...sources].flatMap(([path, text]) =>
+      /^(?:src|workers)\//.test(path) && rawImportPattern.test(text) ? [path] : [],
+    );
+    expect(matchingPaths).toEqual(['src/storage/fs.ts']);
+  });
+
   test('neither retry tests nor expect them to fail', () => {
     expect(findLines(/^\s*(?:retry: |(?:test|describe|it)\.(?:fails|todo)\b)/, sources)).toEqual([]);
   });
@@ -127,7 +137,9 @@ describe('the sources and the documentation', () => {
 
   test('contain no machine-specific paths', () => {
     const machinePathPattern = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
-    expect(findLines(machinePathPattern, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
+    // The lock needs one directory whose path is short on every system.
+    const exemptionPattern = /^test\/tidy|^src\/cluster\/lock-socket.*SHORT_DIRECTORY =/;
+    expect(findLines(machinePathPattern, texts).filter((line) => !exemptionPattern.test(line))).toEqual([]);
   });
 
   test('have no comments in shell commands, because zsh passes comments to the program as arguments', () => {

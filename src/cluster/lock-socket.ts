@@ -1,15 +1,18 @@
 /** Unix sockets that show whether a process is alive. The process listens, and others try to connect. */
 import { symlinkSync } from 'node:fs';
 import { type Server, connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
+import { TEMPORARY_PREFIX, makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 
 /**
  * The longest portable socket path (macOS allows 104 bytes including the terminating zero, and Linux 108). Node.js truncates
  * longer paths.
  */
 const PATH_BYTES_MAX = 103;
+/** POSIX requires this directory. It holds the symbolic link if the path of the user's temporary directory is too long itself. */
+const SHORT_DIRECTORY = '/tmp';
 /**
  * How long a probe waits for a live process to respond. The timeout is long because many short probes would fill the listen
  * backlog of a stopped process. macOS would then refuse connections, and the process would appear to be dead.
@@ -83,8 +86,10 @@ export async function withShortPath<T>(
   suffixBytes: number,
   run: (path: string) => Promise<T>,
 ): Promise<T> {
-  if (Buffer.byteLength(target) + suffixBytes <= PATH_BYTES_MAX) return await run(target);
-  const linkDirectory = makeTemporaryDirectory();
+  const isShort = (path: string): boolean => Buffer.byteLength(path) + suffixBytes <= PATH_BYTES_MAX;
+  if (isShort(target)) return await run(target);
+  const isTmpdirShort = isShort(resolve(tmpdir(), `${TEMPORARY_PREFIX}XXXXXX/to`));
+  const linkDirectory = makeTemporaryDirectory(isTmpdirShort ? tmpdir() : SHORT_DIRECTORY);
   try {
     symlinkSync(resolve(target), `${linkDirectory}/to`);
     return await run(`${linkDirectory}/to`);

@@ -15,9 +15,9 @@ const SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 const directories: Set<string> = new Set();
 
 /** Creates a directory, which is removed at the end of the process at the latest. @throws StorageError */
-export function makeTemporaryDirectory(): string {
+export function makeTemporaryDirectory(parentPath: string = tmpdir()): string {
   // The path must be absolute, since the program may change its working directory.
-  const parent = resolve(tmpdir());
+  const parent = resolve(parentPath);
   let path: string;
   try {
     path = mkdtempSync(join(parent, TEMPORARY_PREFIX));

@@ -2,8 +2,8 @@
  * Tests the data directory lock with real processes, including ones that are killed, become zombies, or run on another machine.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
@@ -24,6 +24,19 @@ describe('DirectoryLock.take()', () => {
 
   test('works in a directory whose path exceeds the length limit of a Unix socket path', async () => {
     const directory = `${temporaryDirectory()}/${'long/'.repeat(60)}${'ä'.repeat(100)}`;
+    const { contender } = await Contender.start();
+    expect(await contender.take(directory)).toBe('taken');
+    expect(await tryLock(directory)).toContain('it is in use by process');
+    contender.kill();
+    expect(await tryLock(directory)).toBe('taken');
+    expect(readdirSync(directory)).toEqual([]);
+  });
+
+  test('works if the path of TMPDIR is too long for a socket as well', async () => {
+    const directory = `${temporaryDirectory()}/${'ä'.repeat(60)}`;
+    mkdirSync(directory);
+    vi.stubEnv('TMPDIR', directory);
+    onTestFinished(() => void vi.unstubAllEnvs());
     const { contender } = await Contender.start();
     expect(await contender.take(directory)).toBe('taken');
     expect(await tryLock(directory)).toContain('it is in use by process');
