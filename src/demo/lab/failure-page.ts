@@ -1,10 +1,11 @@
 /** Writes the HTML page in which a student steps through a failing run. */
-import { readFile, stat, writeFile } from 'node:fs/promises';
+import { writeFileSync } from 'node:fs';
+import { readFile, stat } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { sanitize } from '../../lib/text.ts';
-import { removePath } from '../../storage/fs.ts';
+import { removePath, retryWhileHeld } from '../../storage/fs.ts';
 import type { EmbeddedFailure, Failure } from './protocol.ts';
 
 const ROOT_TAG = '<div id="root"';
@@ -50,10 +51,8 @@ export async function writeFailurePage(failure: Failure, sourcePath: string): Pr
   const path = getPagePath(sourcePath);
   const page = await readFile(resolvePackageFile('#page'), 'utf8');
   const attribute = serializeFailure(failure).replaceAll(/["&<]/g, (character) => `&#${character.charCodeAt(0)};`);
-  await writeFile(
-    path,
-    page.replace(ROOT_TAG, () => `${FAILURE_MARKER}${attribute}"`),
-  );
+  const html = page.replace(ROOT_TAG, () => `${FAILURE_MARKER}${attribute}"`);
+  retryWhileHeld(() => writeFileSync(path, html));
   return pathToFileURL(path).href;
 }
 

@@ -44,10 +44,10 @@ export type Effect =
 
 /**
  * A programming error, as opposed to a violation of Raft's rules. For example, the code does not load, throws, never returns, or
- * breaks a convention of the lab.
+ * breaks a convention of the lab. The kind `lab` is for failures that nothing traces to the code, such as a full disk.
  */
 export interface CodeError {
-  readonly kind: 'syntax' | 'exception' | 'convention' | 'limit';
+  readonly kind: 'syntax' | 'exception' | 'convention' | 'limit' | 'lab';
   readonly message: string;
   readonly remedy?: string;
   readonly location?: { readonly file: string; readonly line: number; readonly source: string };

@@ -27,6 +27,7 @@ const ERROR_TITLES: Readonly<Record<CodeError['kind'], string>> = {
   exception: 'Your code threw an exception',
   convention: 'Your code breaks a convention of the lab',
   limit: 'Your code exceeds a limit of the lab',
+  lab: 'The lab could not go on',
 };
 
 /** The ANSI code of each style. Colour carries no information that is not also in the text. */

@@ -145,11 +145,11 @@ function startWorker(path: string, seed: number, firstStage: Stage): ChildProces
   );
 }
 
+/** Explains why a worker has ended. An exception counts as the student's only if its stack leads through the student's files. */
 export function explainExit(stderr: string): CodeError {
   if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
-  return {
-    kind: 'exception',
-    message: truncateAndSanitize(`The process that runs the node has ended early. ${reason}`.trim()),
-  };
+  const message = truncateAndSanitize(`The process that runs the node has ended early. ${reason}`.trim());
+  if (/\blab-file-\d+:\d/.test(stderr)) return { kind: 'exception', message };
+  return { kind: 'lab', message, remedy: 'Nothing points to a mistake in your code. Run the command again.' };
 }

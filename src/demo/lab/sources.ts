@@ -9,6 +9,7 @@ import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
+import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, truncateAndSanitize, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
@@ -200,7 +201,11 @@ function readSource(path: string): string {
       `${path} is larger than 1 MiB.`,
       'Pass the path of the source file that defines your node.',
     );
-  return readFileSync(path, 'utf8').replace(/^\ufeff?(?:#!.*)?/, '');
+  try {
+    return retryWhileHeld(() => readFileSync(path, 'utf8')).replace(/^\ufeff?(?:#!.*)?/, '');
+  } catch (error) {
+    throw new CodeErrorException({ kind: 'lab', message: `Cannot read your file: ${getErrorMessage(error)}` });
+  }
 }
 
 function tokenize(text: string): readonly Token[] {

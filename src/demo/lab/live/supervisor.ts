@@ -1,6 +1,7 @@
 /** The process of a live cluster. It starts and watches the threads, and checks the safety properties on the steps that they report. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { MessageChannel, Worker } from 'node:worker_threads';
 import { NODE_ACTION_TEXTS } from '../../../cluster/action-texts.ts';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
@@ -151,7 +152,7 @@ export class Supervisor {
       peer.worker.postMessage({ peer: id, port: port2, peerCells: cells } satisfies ThreadInput, [port2]);
     }
     Object.assign(node, { worker, cells, earlierStepCount: stepCount, busyTickCount: 0, slowLoop: undefined });
-    worker.on('error', (error) => this.#fail(node, explainExit(String(error))));
+    worker.on('error', (error) => this.#fail(node, explainExit(inspect(error))));
     worker.on('message', (output: ThreadOutput) => {
       if ('error' in output) return this.#fail(undefined, output.error);
       if ('slowLoop' in output) return void (node.slowLoop = output.slowLoop);

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Edit, readSource } from '../fixtures.ts';
@@ -33,6 +33,20 @@ describe('a live cluster', () => {
     await cluster.close();
     expect(await cluster.ended).toBeUndefined();
     expect(readdirSync(temporaryFolder)).toEqual(['main.ts']);
+  });
+
+  it('does not blame the code if a state file cannot be opened', async () => {
+    const path = writeReference();
+    vi.stubEnv('TMPDIR', dirname(path));
+    const cluster = startCluster(path);
+    vi.unstubAllEnvs();
+    await cluster.started;
+    const names = readdirSync(dirname(path), { recursive: true, encoding: 'utf8' });
+    const folder = join(dirname(path), names.find((name) => name.endsWith('n1')) ?? 'missing');
+    rmSync(join(folder, 'state.jsonl'), { force: true });
+    mkdirSync(join(folder, 'state.jsonl'));
+    cluster.act('restart', 1);
+    expect(await cluster.ended).toMatchObject({ kind: 'lab', message: expect.stringContaining('Cannot open') });
   });
 
   it('lets a node persist, send and apply a log that is beyond all limits of the search', async () => {
