@@ -193,8 +193,8 @@ class AtomicFile implements OutputFile {
       try {
         renamePath(this.#temporaryPath, this.#path);
       } catch (error) {
-        // A file that is a mount point, as in a container, can be written but not replaced.
-        if (getErrorCode(error) !== 'EBUSY') throw error;
+        // A file that is a mount point, as in a container, can be written but not replaced. On Windows, the code means a held file.
+        if (getErrorCode(error) !== 'EBUSY' || process.platform === 'win32') throw error;
         copyFileSync(this.#temporaryPath, this.#path);
       }
     });

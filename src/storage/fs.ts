@@ -39,7 +39,7 @@ export interface File {
   read(offset: number, length: number, buffer?: Uint8Array): Uint8Array;
   size(): number;
   truncate(size: number): void;
-  /** Makes data and size durable (fdatasync). After a failure the contents of the file are unknown. */
+  /** Makes data and size durable (fdatasync). The file must be open for writing. After a failure its contents are unknown. */
   sync(): void;
   close(): void;
 }

@@ -95,7 +95,6 @@ export function describeFileSystem(name: string, createSubject: () => FileSystem
       const file = fs.open(resolvePath('a'), 'read');
       expect(() => file.write(encodeUtf8('x'), 0)).toThrow(StorageError);
       expect(() => file.truncate(0)).toThrow(StorageError);
-      file.sync();
       file.close();
       expect(readFile('a')).toBe('hello');
     });

@@ -4,6 +4,7 @@ import { at } from '../../lib/assert.ts';
 import { getErrorCode } from '../../lib/errors.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
+import { retryWhileHeld } from '../../storage/fs.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, explainError } from '../failure.ts';
@@ -103,7 +104,7 @@ function createLogger(
     for (const target of targets) {
       if (target === 'stdout') out.write(line);
       else if (['stderr', 'default', 'systemd/journal'].includes(target)) err.write(line);
-      else appendFileSync(target, line);
+      else retryWhileHeld(() => appendFileSync(target, line));
     }
   };
 }

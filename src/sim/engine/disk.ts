@@ -331,7 +331,9 @@ export class CrashFileSystem implements FileSystem {
     this.openFileCount += 1;
     const checkAllowed = <K extends CallKind>(kind: K): K => {
       if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
-      if (!isWritable && (kind === 'write' || kind === 'truncate')) throw createErrnoError(kind, path, 'EBADF');
+      // Windows also refuses to sync a file that is open only for reading.
+      if (!isWritable && (kind === 'write' || kind === 'truncate' || kind === 'sync'))
+        throw createErrnoError(kind, path, 'EBADF');
       return kind;
     };
     return {
