@@ -95,7 +95,7 @@ export class DirectoryMirror implements DiskMirror {
 
 /** The file does not stay open, because Windows cannot remove a directory that has an open file. */
 function applyChanges(path: string, changes: readonly DataChange[]): void {
-  const descriptor = retryWhileHeld(() => retryWhileHeld(() => openSync(path, 'r+')));
+  const descriptor = retryWhileHeld(() => openSync(path, 'r+'));
   try {
     for (const change of changes) applyChange(descriptor, change);
   } finally {
