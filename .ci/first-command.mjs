@@ -1,6 +1,7 @@
 /**
  * Checks the first command of README.md as a newcomer runs it: `npx oxide-kv demo` in a copy of the sources that has neither
- * node_modules nor a build, with an empty npx cache. Only npm's cache of downloads is shared, to save time.
+ * node_modules nor a build, with an empty npx cache. Only npm's cache of downloads is shared, to save time. npm has
+ * settings that would leave out what the build needs.
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
@@ -13,6 +14,14 @@ import { fileURLToPath } from 'node:url';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 const TIMEOUT_MS = 240_000;
+const NPM_SETTINGS = {
+  NODE_ENV: 'production',
+  npm_config_omit: 'optional',
+  npm_config_os: 'aix',
+  npm_config_cpu: 'ppc64',
+  npm_config_libc: 'musl',
+  npm_config_prefer_offline: 'true',
+};
 
 async function checkFirstCommand(options) {
   const demo = spawn('npx', ['oxide-kv', 'demo'], { ...options, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
@@ -44,7 +53,7 @@ try {
   mkdirSync(cache);
   const downloads = join(execFileSync('npm', ['config', 'get', 'cache'], { encoding: 'utf8' }).trim(), '_cacache');
   if (existsSync(downloads)) symlinkSync(downloads, join(cache, '_cacache'));
-  const options = { cwd: clone, env: { ...process.env, npm_config_cache: cache, npm_config_prefer_offline: 'true' } };
+  const options = { cwd: clone, env: { ...process.env, ...NPM_SETTINGS, npm_config_cache: cache } };
   await checkFirstCommand(options);
   assert.match(execFileSync('npx', ['oxide-etcd', '--version'], { ...options, encoding: 'utf8' }), /^etcd Version/);
   process.stdout.write('npx oxide-kv demo works in a fresh clone\n');

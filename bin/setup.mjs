@@ -4,10 +4,12 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import './check-node.mjs';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 /** This folder has an empty file for each process that installs or builds, named by its id. */
@@ -16,21 +18,40 @@ const LOCKS = join(ROOT, 'dist/.setup');
 const LAST_OUTPUT = join(ROOT, 'dist/oxide-kv.html');
 const SOURCE_FOLDERS = ['src', 'workers', 'bin'];
 const BUILD_SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'rolldown.config.mjs'];
+/** Matches the packages of the compiler, the bundler and the test runner, including their native parts for each system. */
+const TOOL = /^node_modules\/@?(?:typescript|rolldown|lightningcss|vitest)\b/;
 
-function readManifest(folder) {
-  const path = join(ROOT, folder, 'package.json');
+function readJson(...names) {
+  const path = join(ROOT, ...names);
   return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {};
 }
 
-/** npm writes its hidden lock file when an installation is complete. All versions in package.json are exact. */
-function isInstalled() {
-  const { dependencies, devDependencies } = readManifest('.');
-  return (
-    existsSync(join(ROOT, 'node_modules/.package-lock.json')) &&
-    Object.entries({ ...dependencies, ...devDependencies }).every(
-      ([name, version]) => readManifest(join('node_modules', name)).version === version,
-    )
-  );
+/** Returns this system in npm's terms. Only Linux has a choice of C libraries. */
+function describeSystem() {
+  const system = { os: process.platform, cpu: process.arch };
+  if (system.os !== 'linux') return system;
+  return { ...system, libc: process.report.getReport().header.glibcVersionRuntime ? 'glibc' : 'musl' };
+}
+
+/** Lists what the tools need on this system. An installation by another system or by an old Node.js lacks some of it. */
+function listToolPaths() {
+  const system = Object.entries(describeSystem());
+  return Object.entries(readJson('package-lock.json').packages ?? {})
+    .filter(([path, entry]) => TOOL.test(path) && system.every(([key, value]) => entry[key]?.includes(value) ?? true))
+    .filter(([, { optional, cpu }]) => !optional || cpu !== undefined)
+    .flatMap(([path, { bin = {} }]) => [path, ...Object.keys(bin).map((name) => `node_modules/.bin/${name}`)]);
+}
+
+/** Returns a path that an installation has yet to provide, or undefined. All versions in package.json are exact. */
+function findMissing() {
+  const { dependencies, devDependencies } = readJson('package.json');
+  for (const [name, version] of Object.entries({ ...dependencies, ...devDependencies }))
+    if (readJson('node_modules', name, 'package.json').version !== version) return `node_modules/${name}`;
+  // A current build runs on every system without the tools, but npm's scripts go on to use them.
+  const needsTools = basename(process.argv[1] ?? '') === 'setup.mjs' || !isBuilt();
+  // npm writes its hidden lock file when an installation is complete.
+  const paths = ['node_modules/.package-lock.json', ...(needsTools ? listToolPaths() : [])];
+  return paths.find((path) => !existsSync(join(ROOT, path)));
 }
 
 function isBuilt() {
@@ -53,6 +74,11 @@ function isRunning(pid) {
   }
 }
 
+/** On Windows, a virus scanner may hold the new file for a moment. Node.js repeats only a removal that is `recursive`. */
+function removeLock(name) {
+  return rm(join(LOCKS, name), { recursive: true, force: true, maxRetries: 10 });
+}
+
 /** Waits until no other process sets up this clone. Each adds its file before it looks for others, so two never both proceed. */
 async function acquireLock() {
   for (let attempt = 0; ; attempt++) {
@@ -60,7 +86,7 @@ async function acquireLock() {
     writeFileSync(join(LOCKS, `${process.pid}`), '');
     const owner = readdirSync(LOCKS).find((name) => name !== `${process.pid}` && isRunning(Number(name)));
     if (owner === undefined) return;
-    rmSync(join(LOCKS, `${process.pid}`), { force: true });
+    await removeLock(`${process.pid}`);
     if (attempt === 2) process.stderr.write(`Waiting for process ${owner}. If it is not a setup, delete ${LOCKS}\n`);
     await sleep(100 + 200 * Math.random());
   }
@@ -81,13 +107,27 @@ async function run(activity, command) {
   process.exit(status ?? 1);
 }
 
+/** Installs the dependencies. The options override each npm setting, of the user or of an outer npm, that leaves something out. */
+async function install() {
+  const command = [
+    // No dependency needs its install script.
+    'npm ci --ignore-scripts --no-audit --no-fund --include=dev --include=optional --bin-links --install-strategy=hoisted',
+    '--no-global --location=project --no-dry-run --no-package-lock-only --no-engine-strict',
+    ...Object.entries(describeSystem()).map(([key, value]) => `--${key}=${value}`),
+  ].join(' ');
+  await run('Installing the dependencies of Oxide-KV', command);
+  // Native parts are optional packages, so npm succeeds even if it cannot download them.
+  const missing = findMissing();
+  if (missing === undefined) return;
+  process.stderr.write(`npm did not install ${missing}. Check your network and npm's registry, and try again.\n`);
+  process.exit(1);
+}
+
 const needsBuild = () => !process.argv.includes('--install-only') && !isBuilt();
-if (!isInstalled() || needsBuild()) {
+if (findMissing() !== undefined || needsBuild()) {
   await acquireLock();
-  // No dependency needs its install script. The last two options undo those of an outer `npm install -g` or `npm pack --dry-run`.
-  const options = '--include=dev --ignore-scripts --no-audit --no-fund --no-global --no-dry-run';
-  if (!isInstalled()) await run('Installing the dependencies of Oxide-KV', `npm ci ${options}`);
+  if (findMissing() !== undefined) await install();
   if (needsBuild()) await run('Building Oxide-KV', 'npm run --silent build');
   for (const name of readdirSync(LOCKS))
-    if (name === `${process.pid}` || !isRunning(Number(name))) rmSync(join(LOCKS, name), { force: true });
+    if (name === `${process.pid}` || !isRunning(Number(name))) await removeLock(name);
 }

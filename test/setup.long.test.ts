@@ -1,10 +1,12 @@
 /** Tests how the launchers prepare a clone. A small script stands in for npm; .ci/first-command.mjs uses the real one. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { installNode } from './support/npm-packages.ts';
+import { ROOT } from './support/packed-package.ts';
 
 /** Logs its first argument, and waits while the file `hold` exists. The program that it builds prints its directory. */
 const FAKE_NPM = `#!/bin/sh
@@ -12,7 +14,7 @@ echo "$1" >> log
 while [ -e hold ]; do sleep 0.05; done
 [ ! -e offline ] || exit 3
 echo "npm's output"
-if [ "$1" = ci ]; then mkdir -p node_modules; touch node_modules/.package-lock.json; exit; fi
+if [ "$1" = ci ]; then mkdir -p node_modules $(cat provided 2>/dev/null); touch node_modules/.package-lock.json; exit; fi
 mkdir -p dist/bin
 echo 'console.log(process.cwd())' | tee dist/bin/oxide-kv.js > dist/bin/oxide-etcd.js
 touch dist/oxide-kv.html
@@ -30,9 +32,13 @@ beforeEach(() => {
 
 afterEach(() => rmSync(clone, { recursive: true, force: true }));
 
-function launch(name = 'oxide-kv') {
+function launch(name = 'oxide-kv', nodeOptions: readonly string[] = []) {
   const env = { ...process.env, PATH: `${join(clone, 'tools')}:${process.env['PATH']}` };
-  const child = spawn(join(clone, `bin/${name}.mjs`), { cwd: join(clone, 'src'), env, detached: true });
+  const child = spawn(process.execPath, [...nodeOptions, join(clone, `bin/${name}.mjs`)], {
+    cwd: join(clone, 'src'),
+    env,
+    detached: true,
+  });
   const output = { stdout: '', stderr: '' };
   child.stdout.setEncoding('utf8').on('data', (text: string) => (output.stdout += text));
   child.stderr.setEncoding('utf8').on('data', (text: string) => (output.stderr += text));
@@ -92,4 +98,65 @@ test('an installation that outlives its launcher is awaited', async () => {
 test('a failed installation says how to repeat it, and does not start the program', async () => {
   writeFileSync(join(clone, 'offline'), '');
   expect(await launch().result).toEqual({ code: 3, stdout: '', stderr: expect.stringMatching(/failed.*npm ci/) });
+});
+
+test('Node.js 12 is rejected in one line, before anything is installed', () => {
+  const env = { PATH: `${join(clone, 'tools')}:${dirname(installNode('12'))}` };
+  const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+  for (const command of ['bin/oxide-kv.mjs', 'bin/oxide-etcd.mjs', scripts.start, scripts.test, scripts.prepare]) {
+    expect(spawnSync(command, { cwd: clone, env, shell: true, encoding: 'utf8' })).toMatchObject({
+      status: 1,
+      stderr: expect.stringMatching(/^Oxide-KV needs Node.js 20.19, 22.12 or newer[^\n]*\n$/),
+    });
+  }
+  expect(existsSync(join(clone, 'log'))).toBe(false);
+});
+
+const NATIVE_PART = 'node_modules/@rolldown/binding-here';
+const COMPILER_LINK = 'node_modules/.bin/tsc';
+
+/** Writes a lock file with tools for several systems, and lets the fake npm install the given paths and the compiler. */
+function provideTools(...paths: readonly string[]): void {
+  const here = { optional: true, os: [process.platform], cpu: [process.arch] };
+  const packages = {
+    'node_modules/typescript': { bin: { tsc: 'bin/tsc' } },
+    [NATIVE_PART]: here,
+    'node_modules/@rolldown/binding-other-os': { ...here, os: ['aix'] },
+    'node_modules/@rolldown/binding-other-cpu': { ...here, cpu: ['wasm32'] },
+    'node_modules/@rolldown/binding-other-libc': { ...here, os: ['linux'], libc: ['other'] },
+  };
+  writeFileSync(join(clone, 'package-lock.json'), JSON.stringify({ packages }));
+  writeFileSync(join(clone, 'provided'), ['node_modules/typescript', ...paths].join(' '));
+}
+
+test.each([NATIVE_PART, COMPILER_LINK])('a missing %s is installed once the tools are needed', async (path) => {
+  provideTools(NATIVE_PART, COMPILER_LINK);
+  await launch().result;
+  rmSync(join(clone, path), { recursive: true });
+  expect(await launch().result).toMatchObject({ code: 0, stderr: '' });
+  expect(await launch('setup').result).toMatchObject({ code: 0 });
+  expect(readNpmCalls()).toEqual(['ci', 'run', 'ci']);
+  for (const removed of [path, 'dist']) rmSync(join(clone, removed), { recursive: true });
+  expect(await launch().result).toMatchObject({ code: 0 });
+  expect(readNpmCalls()).toEqual(['ci', 'run', 'ci', 'ci', 'run']);
+});
+
+test('a native part that npm leaves out is named, and no build is tried', async () => {
+  provideTools(COMPILER_LINK);
+  expect(await launch().result).toMatchObject({ code: 1, stderr: expect.stringContaining(`install ${NATIVE_PART}.`) });
+  expect(readNpmCalls()).toEqual(['ci']);
+});
+
+test('a lock file that another program holds for a moment is removed later', async () => {
+  // This refuses the first removal of each file, below the functions of Node.js that repeat a removal.
+  const scanner = `
+    const fs = require('node:fs'), { unlink, rmSync } = fs, seen = new Set();
+    const isHeld = (path) => !seen.has(String(path)) && seen.add(String(path));
+    const error = Object.assign(new Error('held'), { code: 'EBUSY' });
+    fs.unlink = (path, done) => (isHeld(path) ? done(error) : unlink(path, done));
+    fs.rmSync = (path, options) => { if (isHeld(path)) throw error; rmSync(path, options); };
+  `;
+  writeFileSync(join(clone, 'scanner.cjs'), scanner);
+  expect(await launch('oxide-kv', ['--require', join(clone, 'scanner.cjs')]).result).toMatchObject({ code: 0 });
+  expect(readdirSync(join(clone, 'dist/.setup'))).toEqual([]);
 });

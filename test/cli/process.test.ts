@@ -71,9 +71,9 @@ describe('without a server', () => {
     await server.close();
   });
 
-  test('an old Node.js version is rejected with a one-line message', async () => {
+  test.each(['20.18.3', '21.7.3', '22.11.0'])('Node.js %s is rejected with a one-line message', async (version) => {
     const script = `
-      Object.defineProperty(process.versions, 'node', { value: '20.18.3' });
+      Object.defineProperty(process.versions, 'node', { value: '${version}' });
       await import(${JSON.stringify(pathToFileURL(BIN).href)});
     `;
     const result = await new Promise<{ code: unknown; stderr: string }>((resolve) => {
@@ -82,7 +82,7 @@ describe('without a server', () => {
       });
     });
     expect(result.code).toBe(1);
-    expect(result.stderr).toMatch(/^Oxide-KV needs Node.js 20.19 or newer; this is 20.18.3[^\n]*\n$/);
+    expect(result.stderr).toMatch(new RegExp(`^Oxide-KV needs Node.js 20.19, 22.12 or newer; this is ${version}.*\n$`));
   });
 });
 
