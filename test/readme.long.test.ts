@@ -114,6 +114,8 @@ test('three terminals form a cluster, which answers the documented requests', re
   const localize = (line: string): string =>
     line
       .replace('npx oxide-kv', `'${process.execPath}' '${BIN}'`)
+      // On a busy machine, a response may take longer than a second.
+      .replace('nc -w 1', 'nc -N')
       .replaceAll(
         /(?<=127\.0\.0\.1[: ])([89])00(\d)/g,
         (_, kind, id) => `${firstPort + (kind === '8' ? -1 : 2) + Number(id)}`,

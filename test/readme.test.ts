@@ -89,7 +89,7 @@ describe('the documentation', () => {
   });
 
   test.each(parseSteps('server'))('server: $command', async ({ command, output }) => {
-    const [, request] = /^echo '(.*)' \| nc -N 127\.0\.0\.1 9001$/.exec(command) ?? [];
+    const [, request] = /^echo '(.*)' \| nc -w 1 127\.0\.0\.1 9001$/.exec(command) ?? [];
     const [host = '', port = ''] = getAddress(1).split(':');
     const socket = connect(Number(port), host);
     socket.end(`${request}\n`);

@@ -153,6 +153,12 @@ describe('the sources and the documentation', () => {
     expect(findLines(/^(?! ).*(?<= |^)# /, commands)).toEqual([]);
   });
 
+  test('name the packed file of this version, where Windows would not expand a pattern', () => {
+    const { version } = JSON.parse(read('package.json'));
+    const names = markdownPaths.flatMap((page) => read(page).match(/oxide-kv-\d[\w.-]*\.tgz/g) ?? []);
+    expect(new Set(names)).toEqual(new Set([`oxide-kv-${version}.tgz`]));
+  });
+
   test('link to files and headings that exist', () => {
     const links = markdownPaths.flatMap((page) =>
       Array.from(read(page).matchAll(/\]\((?!https?:)([^)]+)\)/g), ([, link = '']) => {
