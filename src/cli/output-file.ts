@@ -18,7 +18,7 @@ import {
 } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
-import { removePath, renamePath } from '../storage/fs.ts';
+import { discardPath, renamePath } from '../storage/fs.ts';
 import type { Context, StopSignal } from './command.ts';
 import { CommandError, UsageError } from './failure.ts';
 import { type CliOutput, writeAll } from './output.ts';
@@ -78,7 +78,7 @@ export function resolveLinks(path: string): string {
 export function removeOnExit(path: string): () => void {
   const remove = (): void => {
     process.off('exit', remove);
-    removePath(path);
+    discardPath(path);
   };
   process.on('exit', remove);
   return remove;

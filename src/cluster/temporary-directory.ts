@@ -6,7 +6,7 @@ import { mkdtempSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { StorageError, getErrorMessage } from '../lib/errors.ts';
-import { removePath } from '../storage/fs.ts';
+import { discardPath, removePath } from '../storage/fs.ts';
 
 /** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';
@@ -53,11 +53,5 @@ function handleSignal(signal: NodeJS.Signals): void {
 }
 
 function removeAll(): void {
-  for (const path of directories) {
-    try {
-      removePath(path);
-    } catch {
-      // The error is not worth reporting while the process exits.
-    }
-  }
+  for (const path of directories) discardPath(path);
 }

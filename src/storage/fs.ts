@@ -151,7 +151,7 @@ export function syncDirectory(path: string): boolean {
   });
 }
 
-/** Renames a file or directory, and replaces a file at `to`. Like the next two functions, it throws the error of `node:fs`. */
+/** Renames a file or directory, and replaces a file at `to`. It throws the error of `node:fs`. */
 export function renamePath(from: string, to: string): void {
   retryWhileHeld(() => renameSync(from, to));
 }
@@ -160,6 +160,15 @@ export function renamePath(from: string, to: string): void {
 export function removePath(path: string): void {
   // A running thread may create a file while its directory is being removed, and Windows lists a removed file until it is closed.
   retryWhileHeld(() => rmSync(path, { recursive: true, force: true }), 'ENOTEMPTY');
+}
+
+/** Removes temporary data if possible. It never throws, because a failed clean-up must not hide a result or prevent an exit. */
+export function discardPath(path: string): void {
+  try {
+    removePath(path);
+  } catch {
+    // The data stays behind.
+  }
 }
 
 export function removeEmptyDirectory(path: string): void {

@@ -3,6 +3,8 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { dirname } from 'node:path';
 import { type MockInstance, afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { removeOnExit } from '../../src/cli/output-file.ts';
+import { LiveCluster } from '../../src/demo/lab/live/cluster.ts';
 import { loadProgram } from '../../src/demo/lab/load-program.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../../src/storage/fs.ts';
 import { createNodeSource, writeFiles } from '../demo/lab/student-files.ts';
@@ -21,6 +23,7 @@ beforeEach(() => {
 afterEach(() => {
   Object.defineProperty(process, 'platform', { value: platform });
   vi.restoreAllMocks();
+  vi.unstubAllEnvs();
   syncBuiltinESMExports();
 });
 
@@ -66,6 +69,20 @@ test.each([
   const rename = refuse('renameSync', code, 1);
   expect(() => disk.rename('a', 'b')).toThrow(code);
   expect(rename).toHaveBeenCalledOnce();
+});
+
+test('an incomplete file that stays held does not hide the error of its command', () => {
+  const remove = removeOnExit(writeFiles(''));
+  refuse('rmSync', 'EBUSY', 1000);
+  expect(remove).not.toThrow();
+});
+
+test('a live cluster reports the mistake in the code even if its directory stays held', async () => {
+  const path = writeFiles('not a program');
+  for (const name of ['TMPDIR', 'TEMP']) vi.stubEnv(name, dirname(path));
+  const cluster = new LiveCluster(path, () => undefined);
+  refuse('rmSync', 'EBUSY', 1000);
+  expect(await cluster.ended).toMatchObject({ kind: 'syntax' });
 });
 
 test('a failed sync is never repeated', () => {

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { NetworkFaults } from '../../../cluster/network-faults.ts';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
-import { removePath } from '../../../storage/fs.ts';
+import { discardPath } from '../../../storage/fs.ts';
 import type { CodeError } from '../protocol.ts';
 import { explainExit, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
 import type { LiveEvent, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
@@ -60,7 +60,7 @@ export class LiveCluster {
       if (failure !== undefined) child.kill('SIGKILL');
     });
     this.ended = new Promise((onClose) => child.on('close', onClose)).then(() => {
-      removePath(directory);
+      discardPath(directory);
       return failure ?? (child.killed ? undefined : explainExit(stderr));
     });
     this.started = Promise.race([new Promise((onView) => child.once('message', onView)), this.ended]);

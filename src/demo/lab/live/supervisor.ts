@@ -8,7 +8,7 @@ import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import type { LinkView } from '../../../cluster/view.ts';
 import { at, unreachable } from '../../../lib/assert.ts';
 import { LinkFaultTable } from '../../../net/faults.ts';
-import { removePath } from '../../../storage/fs.ts';
+import { discardPath } from '../../../storage/fs.ts';
 import type { Location } from '../code-error.ts';
 import { LATENCY_MS } from '../liveness.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
@@ -259,7 +259,7 @@ export class Supervisor {
   #tick(): void {
     if (!process.connected) {
       // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
-      removePath(this.#directory);
+      discardPath(this.#directory);
       process.kill(process.pid, 'SIGKILL');
     }
     // A correct step may take longer when the log is long.
