@@ -1,5 +1,5 @@
 /** Unix sockets that show whether a process is alive. The process listens, and others try to connect. */
-import { symlinkSync } from 'node:fs';
+import { existsSync, symlinkSync } from 'node:fs';
 import { type Server, connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { resolve } from 'node:path';
@@ -11,7 +11,7 @@ import { TEMPORARY_PREFIX, makeTemporaryDirectory, removeTemporaryDirectory } fr
  * longer paths.
  */
 const PATH_BYTES_MAX = 103;
-/** POSIX requires this directory. It holds the symbolic link if the path of the user's temporary directory is too long itself. */
+/** POSIX requires this directory. It holds the symbolic link if the user's temporary directory is missing or has a long path. */
 const SHORT_DIRECTORY = '/tmp';
 /**
  * How long a probe waits for a live process to respond. The timeout is long because many short probes would fill the listen
@@ -88,8 +88,8 @@ export async function withShortPath<T>(
 ): Promise<T> {
   const isShort = (path: string): boolean => Buffer.byteLength(path) + suffixBytes <= PATH_BYTES_MAX;
   if (isShort(target)) return await run(target);
-  const isTmpdirShort = isShort(resolve(tmpdir(), `${TEMPORARY_PREFIX}XXXXXX/to`));
-  const linkDirectory = makeTemporaryDirectory(isTmpdirShort ? tmpdir() : SHORT_DIRECTORY);
+  const isTmpdirUsable = existsSync(tmpdir()) && isShort(resolve(tmpdir(), `${TEMPORARY_PREFIX}XXXXXX/to`));
+  const linkDirectory = makeTemporaryDirectory(isTmpdirUsable ? tmpdir() : SHORT_DIRECTORY);
   try {
     symlinkSync(resolve(target), `${linkDirectory}/to`);
     return await run(`${linkDirectory}/to`);

@@ -45,6 +45,13 @@ describe('DirectoryLock.take()', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
+  test('works with a long path if TMPDIR does not exist', async () => {
+    const directory = `${temporaryDirectory()}/${'x'.repeat(120)}`;
+    vi.stubEnv('TMPDIR', '/missing');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(await tryLock(directory)).toBe('taken');
+  });
+
   test('restores a deleted lock file, and still rejects other processes', async () => {
     const [directory, emptiedDirectory, deletedDirectory] = [
       temporaryDirectory(),
