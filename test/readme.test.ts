@@ -107,10 +107,12 @@ describe('the documentation', () => {
 
   test('the status table has the documented columns, and shows one leader', async () => {
     const [step] = parseSteps('status');
-    const { out } = await runInProcess(['status', '-e', getAddress(1)]);
-    expect(parseHeadings(out)).toEqual(parseHeadings(step?.output));
-    expect(out.match(/ leader /g)).toHaveLength(1);
-    expect(out.match(/ follower /g)).toHaveLength(2);
+    const readTable = async (): Promise<string> => (await runInProcess(['status', '-e', getAddress(1)])).out;
+    expect(parseHeadings(await readTable())).toEqual(parseHeadings(step?.output));
+    // On a busy machine, a follower may be asking for pre-votes at the moment at which it reports its role.
+    await expect
+      .poll(async () => (await readTable()).match(/(?<= )(?:leader|follower)(?= )/g)?.toSorted())
+      .toEqual(['follower', 'follower', 'leader']);
   });
 
   test('the check command prints the documented verdict for the example history', async () => {

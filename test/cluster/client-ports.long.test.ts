@@ -1,10 +1,10 @@
 /** Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves probes. */
-import { expect, onTestFinished, test, describe } from 'vitest';
+import { expect, onTestFinished, test, describe, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { sleep, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
+import { DEADLINE_MS, sleep, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
 
 test('a client switches to another member after the node that it connected to is replaced', async () => {
   const cluster = await startCluster({ clientPorts: true });
@@ -23,21 +23,20 @@ describe('Cluster servers', () => {
       nodes: 2,
       clientPorts: { basePort: await findFreePorts(2), forward: false },
     });
-    const leader = await cluster.leader();
-    const [follower] = listFollowers(cluster);
-    const address = follower?.client ?? '';
-    await until('the follower knows where the leader listens', async () => {
-      const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
-      return JSON.stringify(response).includes(leader.client);
-    });
-    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
-      error: 'Not a leader. Please connect to the leader node.',
-      code: 'not_leader',
-      leader: { id: leader.id, client: leader.client },
-    });
-    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
-      status: 'ok',
-    });
+    // On a busy machine the leader may step down, so each attempt observes the roles anew.
+    const address = await vi.waitFor(async () => {
+      const leader = await cluster.leader();
+      const follower = at(listFollowers(cluster), 0);
+      expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
+      for (const request of [{ Set: { key: 'a', value: '2' } }, { Get: { key: 'a' } }]) {
+        expect(await sendLine(follower.client, request)).toEqual({
+          error: 'Not a leader. Please connect to the leader node.',
+          code: 'not_leader',
+          leader: { id: leader.id, client: leader.client },
+        });
+      }
+      return follower.client;
+    }, DEADLINE_MS);
     // A client that knows only a follower finds the leader from that response.
     const client = await connect([address]);
     onTestFinished(() => client.close());

@@ -16,7 +16,7 @@ import { OxideError } from '../../src/lib/errors.ts';
 
 const POLL_MS = 10;
 /** This deadline only catches hangs, so it is far longer than any expected wait. */
-const DEADLINE_MS = 20_000;
+export const DEADLINE_MS = 20_000;
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
