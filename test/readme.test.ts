@@ -45,6 +45,7 @@ describe('the documentation', () => {
   const folder = makeProject();
   let cluster: Cluster;
   const getAddress = (id: number): string => cluster.node(id).client;
+  const readStatusTable = async (): Promise<string> => (await runInProcess(['status', '-e', getAddress(1)])).out;
 
   beforeAll(async () => {
     cluster = await Cluster.start({ nodes: 3, clientPorts: true });
@@ -107,11 +108,10 @@ describe('the documentation', () => {
 
   test('the status table has the documented columns, and shows one leader', async () => {
     const [step] = parseSteps('status');
-    const readTable = async (): Promise<string> => (await runInProcess(['status', '-e', getAddress(1)])).out;
-    expect(parseHeadings(await readTable())).toEqual(parseHeadings(step?.output));
+    expect(parseHeadings(await readStatusTable())).toEqual(parseHeadings(step?.output));
     // On a busy machine, a follower may be asking for pre-votes at the moment at which it reports its role.
     await expect
-      .poll(async () => (await readTable()).match(/(?<= )(?:leader|follower)(?= )/g)?.toSorted())
+      .poll(async () => (await readStatusTable()).match(/(?<= )(?:leader|follower)(?= )/g)?.toSorted())
       .toEqual(['follower', 'follower', 'leader']);
   });
 
