@@ -77,6 +77,14 @@ export function addsData(request: Request): boolean {
   return command !== undefined && needsSpace(command.operation);
 }
 
+/** Returns whether a request only renews a lease or a lock. */
+export function isRenewal(request: Request): boolean {
+  const operation = decodeWriteOperation(request)?.operation;
+  if (operation?.kind !== 'txn') return operation?.kind === 'leaseKeepAlive';
+  const kinds = [...operation.success, ...operation.failure].map(({ kind }) => kind);
+  return kinds.join() === 'put,range' && !needsSpace(operation);
+}
+
 function needsSpace(step: Operation | TxnStep): boolean {
   if (step.kind === 'txn') return step.success.some(needsSpace) || step.failure.some(needsSpace);
   if (step.kind === 'put') return !step.ignoreValue || decodeSingleKeyLeaseTtl(step) === undefined;

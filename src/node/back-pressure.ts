@@ -3,9 +3,11 @@
  * rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by a millisecond for
  * the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
  *
- * Writes also wait while those that are not applied yet could use up the memory quota.
+ * Writes also wait while those that are not applied yet could use up the memory quota. They never wait for the whole log to be
+ * applied, because the leader's own entries may keep that from ever happening.
  */
 import { TXN_TREE_OPERATIONS_MAX } from '../kv/operation.ts';
+import type { LogIndex } from '../raft/entry.ts';
 import { VERSION_OVERHEAD_BYTES } from '../storage/memory-engine.ts';
 
 /** The write rate is averaged over this period. */
@@ -29,8 +31,11 @@ export class BackPressure {
   #appliedBytes = 0;
   /** The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget. */
   #budgetBytes = 0;
-  /** The memory that further writes may take before all earlier ones must have been applied. */
+  /** The memory that further writes may take. It is computed again once the entry at `#awaitedIndex` is applied. */
   #memoryBudgetBytes = Infinity;
+  #awaitedIndex: LogIndex = 0;
+  /** The memory that the writes after `#awaitedIndex` may take. */
+  #admittedBytes = 0;
   /** The time at which writes are admitted again. */
   pausedUntilMs: number = -Infinity;
 
@@ -57,10 +62,15 @@ export class BackPressure {
     if (this.#memoryBudgetBytes <= 0) this.pausedUntilMs = nowMs + PAUSE_MS_MIN;
   }
 
-  /** @param spareBytes the unused memory quota when the whole log is applied, or undefined if writes must wait until then */
-  resetMemoryBudget(spareBytes: number | undefined): void {
+  /** @param spareBytes the unused memory quota at `appliedIndex` */
+  updateMemoryBudget(spareBytes: number, appliedIndex: LogIndex, lastIndex: LogIndex, isLeader: boolean): void {
+    if (isLeader && appliedIndex < this.#awaitedIndex) return;
+    // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a write.
+    const unappliedBytes = appliedIndex === lastIndex ? 0 : isLeader ? this.#admittedBytes : Infinity;
     // Only half is used at once, so that the history can be compacted before overwrites fill the store.
-    this.#memoryBudgetBytes = spareBytes === undefined ? 0 : Math.max(spareBytes / 2, IN_FLIGHT_BYTES_MIN);
+    this.#memoryBudgetBytes = Math.max(spareBytes / 2, IN_FLIGHT_BYTES_MIN) - unappliedBytes;
+    this.#awaitedIndex = lastIndex;
+    this.#admittedBytes = 0;
   }
 
   /** In the state `paused`, writes wait. In the state `rejecting`, they are rejected, because the engine can take no more. */
@@ -77,7 +87,9 @@ export class BackPressure {
 
   recordAdmitted(bytes: number): void {
     // The command is not decoded here, so it counts as the most puts that it could hold, at ten bytes each.
-    this.#memoryBudgetBytes -= bytes + Math.min(bytes / 10, TXN_TREE_OPERATIONS_MAX) * VERSION_OVERHEAD_BYTES;
+    const memoryBytes = bytes + Math.min(bytes / 10, TXN_TREE_OPERATIONS_MAX) * VERSION_OVERHEAD_BYTES;
+    this.#memoryBudgetBytes -= memoryBytes;
+    this.#admittedBytes += memoryBytes;
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;

@@ -26,8 +26,8 @@ const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
 /** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
-/** The maximum number of leases that are revoked in one turn (event loop iteration). */
-const LEASES_PER_TURN_MAX = 128;
+/** One batch of revocations removes about this many leases and keys. A client's write waits behind at most one batch. */
+const REVOKED_ITEMS_MAX = 2048;
 
 /** A proposed compaction. Its `index` is known once it is committed. */
 interface PendingCompaction {
@@ -51,12 +51,8 @@ export class LeaderTasks {
   readonly #clock: LeaseClock;
   /** The term in which this node leads. It is undefined until the node has applied an entry of that term. */
   #leaderTerm: Term | undefined;
-  /**
-   * The leases whose revocation was proposed and has no outcome yet. These revocations are not proposed again. If commits are
-   * slow, every retry would slow them further, and the log would grow faster than it is committed.
-   */
-  readonly #revokingLeaseIds: Set<bigint> = new Set();
-  readonly #leaseIdByProposal: Map<number, bigint> = new Map();
+  /** The end of the last batch of revocations. The next batch, which includes any retries, waits until this entry is applied. */
+  #revocationIndex: LogIndex = 0;
   #pendingCompaction: PendingCompaction | undefined;
   #compactionRetryMs = -Infinity;
   #leasesDueMs = Infinity;
@@ -94,7 +90,8 @@ export class LeaderTasks {
     if (!quota.canWrite || (nowMs < this.#graceUntilMs && raft.isAnyNodeExhausted))
       this.#clock.renewalsRejectedAtMs = nowMs;
     if (leaderTerm === undefined || !quota.canWrite) return false;
-    const proposals = this.#collectLeaseOperations(nowMs).map((operation) => this.#createProposal(operation));
+    const leaseOperations = this.#collectLeaseOperations(nowMs);
+    const proposals = leaseOperations.map((operation) => this.#createProposal(operation));
     const revision = this.#findCompactionRevision(nowMs);
     if (revision !== undefined) {
       const proposal = this.#createProposal({ kind: 'compact', revision });
@@ -102,6 +99,7 @@ export class LeaderTasks {
       proposals.push(proposal);
     }
     if (proposals.length > 0) raft.step(nowMs, { kind: 'propose', proposals });
+    if (leaseOperations[0]?.kind === 'leaseRevoke') this.#revocationIndex = raft.log.last.index;
     return proposals.length > 0;
   }
 
@@ -130,9 +128,6 @@ export class LeaderTasks {
   handleOutcome(outcome: RequestOutcome, nowMs: number): void {
     // If no majority could write this proposal, such as a checkpoint of the lease clock, renewals have failed too.
     if (!outcome.ok && outcome.reason.kind === 'exhaustion') this.#clock.renewalsRejectedAtMs = nowMs;
-    const leaseId = this.#leaseIdByProposal.get(outcome.id);
-    if (leaseId !== undefined) this.#revokingLeaseIds.delete(leaseId);
-    this.#leaseIdByProposal.delete(outcome.id);
     const compaction = this.#pendingCompaction;
     if (compaction?.id !== outcome.id) return;
     if (outcome.ok && outcome.kind === 'committed') compaction.index = outcome.index;
@@ -144,8 +139,7 @@ export class LeaderTasks {
 
   #setLeaderTerm(term: Term | undefined, nowMs: number): void {
     this.#leaderTerm = term;
-    this.#revokingLeaseIds.clear();
-    this.#leaseIdByProposal.clear();
+    this.#revocationIndex = 0;
     this.#pendingCompaction = undefined;
     // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
@@ -157,16 +151,17 @@ export class LeaderTasks {
 
   #collectLeaseOperations(nowMs: number): readonly Operation[] {
     const clock = this.#clock;
-    this.#leasesDueMs = clock.nextDueMs(nowMs);
-    if (nowMs < this.#leasesDueMs) return [];
     const { appliedIndex: leaderAppliedIndex } = this.#node.machine;
-    const operations: Operation[] = clock
-      .takeExpired(nowMs, LEASES_PER_TURN_MAX)
-      .filter((id) => !this.#revokingLeaseIds.has(id))
-      .map((id) => ({ kind: 'leaseRevoke', id, leaderAppliedIndex }));
+    const canRevoke = leaderAppliedIndex >= this.#revocationIndex;
+    this.#leasesDueMs = clock.nextDueMs(nowMs, canRevoke);
+    if (nowMs < this.#leasesDueMs) return [];
+    // Deletions load the engine too. They are throttled like the writes of clients, or they would get those writes rejected.
+    const itemsMax = Math.max(1, REVOKED_ITEMS_MAX * (1 - this.#node.checkpoints.engine.pressurePercent / 100));
+    const ids = canRevoke ? clock.takeExpired(nowMs, itemsMax) : [];
+    const operations: Operation[] = ids.map((id) => ({ kind: 'leaseRevoke', id, leaderAppliedIndex }));
     const clockMs = clock.takeDueCheckpoint(nowMs);
     if (clockMs !== undefined) operations.push({ kind: 'leaseClock', clockMs, leaderAppliedIndex });
-    this.#leasesDueMs = clock.nextDueMs(nowMs);
+    this.#leasesDueMs = clock.nextDueMs(nowMs, canRevoke);
     return operations;
   }
 
@@ -204,15 +199,7 @@ export class LeaderTasks {
   }
 
   #createProposal(operation: Operation): Proposal {
-    const proposal: Proposal = {
-      id: this.#nextProposalId--,
-      payload: encodeCommand({ kind: 'operation', operation, session: undefined }),
-      freesSpace: true,
-    };
-    if (operation.kind === 'leaseRevoke') {
-      this.#revokingLeaseIds.add(operation.id);
-      this.#leaseIdByProposal.set(proposal.id, operation.id);
-    }
-    return proposal;
+    const payload = encodeCommand({ kind: 'operation', operation, session: undefined });
+    return { id: this.#nextProposalId--, payload, freesSpace: true };
   }
 }

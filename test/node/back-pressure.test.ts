@@ -2,7 +2,7 @@
  * Tests write throttling. When the storage engine falls behind, the leader admits only a fraction of the earlier write rate and
  * delays the rest. It rejects writes only at 100 percent pressure.
  */
-import { createPut } from '../../src/kv/operation.ts';
+import { createLockTxn, createPut, createUnlockTxn } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
@@ -87,6 +87,27 @@ describe('BackPressure', () => {
     expect(backPressure.state).toBe('open');
   });
 
+  test('renews the memory budget once the admitted writes are applied, even if the log has grown meanwhile', () => {
+    const backPressure = new BackPressure(0);
+    backPressure.updateMemoryBudget(8e6, 10, 10, true);
+    backPressure.recordAdmitted(4e6);
+    // The write is entry 11, and the leader keeps appending entries of its own.
+    const states = [10, 10, 11].map((appliedIndex, i) => {
+      backPressure.updateMemoryBudget(8e6, appliedIndex, 11 + i, true);
+      return backPressure.state;
+    });
+    expect(states).toEqual(['paused', 'paused', 'open']);
+  });
+
+  test('makes a new leader wait for the entries that it has inherited, and for no others', () => {
+    const backPressure = new BackPressure(0);
+    backPressure.updateMemoryBudget(8e6, 10, 20, false);
+    backPressure.updateMemoryBudget(8e6, 19, 21, true);
+    expect(backPressure.state).toBe('paused');
+    backPressure.updateMemoryBudget(8e6, 20, 30, true);
+    expect(backPressure.state).toBe('open');
+  });
+
   test('rejects writes at full pressure', () => {
     expect(createBackPressure(100).state).toBe('rejecting');
   });
@@ -150,6 +171,17 @@ describe('RequestTracker under back-pressure', () => {
     const { proposals } = fixture.dispatch(50, SELF, true, backPressure);
     expect(proposals.map(({ id }) => id)).toEqual([first, second, third]);
     expect(fixture.tracker.deadlineMs).toBeGreaterThan(50);
+  });
+
+  test('lets renewals, and nothing else, overtake the queued writes', () => {
+    const fixture = new RequestFixture();
+    const backPressure = createPausedBackPressure();
+    const others = [createPut('k', 'v'), createLockTxn('lock', 1000, 0), createUnlockTxn('lock', 7)];
+    for (const operation of others) fixture.submit(createWriteRequest(operation));
+    const renewals = [{ kind: 'leaseKeepAlive', id: 1n } as const, createLockTxn('lock', 1000, 7)];
+    const ids = renewals.map((operation) => fixture.submit(createWriteRequest(operation)));
+    expect(fixture.dispatch(30, SELF, true, backPressure).proposals.map(({ id }) => id)).toEqual(ids);
+    expect(fixture.tracker.deadlineMs).toBe(50);
   });
 
   test('rejects queued writes when the engine stalls, and forwards queued writes when another node becomes leader', () => {

@@ -17,7 +17,7 @@ import {
 } from '../../kv/operation.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
-import { createWriteRequest } from '../../net/request-kinds.ts';
+import { createWriteRequest, isRenewal } from '../../net/request-kinds.ts';
 import { encodeCasFailure, encodePage, encodeReply, encodeValue } from './replies.ts';
 
 export interface ParsedRequest {
@@ -26,6 +26,8 @@ export interface ParsedRequest {
   readonly encode: (reply: Reply) => string;
   /** A concurrent request does not wait for earlier requests, and later requests do not wait for it. */
   readonly isConcurrent?: boolean;
+  /** The renewal of a lock may overtake other writes in the node. */
+  readonly isRenewal?: boolean;
 }
 
 /** A watch takes over its connection. `encode` turns each watch event into one or more lines. */
@@ -79,12 +81,13 @@ export function createLockRequest(
   token: number | undefined,
   session: CommandSession | undefined,
 ): ParsedRequest {
-  return createParsedWrite(txn, session, false, ({ succeeded, revision }, index) => {
+  const parsed = createParsedWrite(txn, session, false, ({ succeeded, revision }, index) => {
     if (succeeded) return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
     const message =
       token === undefined ? 'Cannot lock: another client holds it' : 'The lock is not held with this token any more';
     return encodeReply({ kind: 'error', code: 'compare_failed', message });
   });
+  return { ...parsed, isRenewal: isRenewal(parsed.request) };
 }
 
 interface ReadOptions {
