@@ -1,5 +1,6 @@
-/** The storage options that are shared by all commands that start nodes. */
+/** The storage and timing options that are shared by all commands that start nodes. */
 import { omitUndefined } from '../lib/options.ts';
+import { SERVER_TIMING } from '../raft/config.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
@@ -16,6 +17,14 @@ export const HISTORY_OPTION: Options = {
   '--history-revisions N':
     'Number of old revisions to keep for reads and watches; fewer if they take too much space (default 100000)',
 };
+
+export const ELECTION_OPTION: Options = {
+  '--election-ms MS': `Election timeouts are random, from MS to twice that (default ${SERVER_TIMING.electionMs}); raise it for slow disks or networks, to the same value on all nodes`,
+};
+
+export function parseElectionMs(args: Args): number {
+  return args.integer('election-ms', { min: 10, max: 60_000 }, SERVER_TIMING.electionMs);
+}
 
 export function parseEngine(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   const engine = args.text('engine');

@@ -40,7 +40,13 @@ import { findLeader, findMostCommittedStatus, buildClusterView } from './cluster
 import { ClientPorts } from './ports.ts';
 import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
-import { CLIENT_VALIDATORS, checkClusterOptions, createUnknownNodeError, createNodeSettings } from './options.ts';
+import {
+  CLIENT_VALIDATORS,
+  type EntryPoint,
+  checkClusterOptions,
+  createUnknownNodeError,
+  createNodeSettings,
+} from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { toStartError } from './start-error.ts';
@@ -69,6 +75,7 @@ export class Cluster implements ClusterHandle {
   readonly dataDir: string;
   readonly #startedMs: number = performance.now();
   readonly #options: ClusterOptions;
+  readonly #entryPoint: EntryPoint;
   readonly #random: Random;
   /** The table of link faults, which is shared with the nodes' threads. */
   readonly #links: LinkFaultTable = new LinkFaultTable();
@@ -96,12 +103,13 @@ export class Cluster implements ClusterHandle {
   #refreshTimer: NodeJS.Timeout | undefined;
   #stopPromise: Promise<void> | undefined;
 
-  private constructor(dataDir: string, options: ClusterOptions) {
+  private constructor(dataDir: string, options: ClusterOptions, entryPoint: EntryPoint) {
     // In JavaScript the constructor is not private.
     if (typeof dataDir !== 'string')
       throw new OxideError('bad_request', 'Do not call new Cluster(): use await Cluster.start(options)');
     this.dataDir = dataDir;
     this.#options = options;
+    this.#entryPoint = entryPoint;
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
     this.#membership = new MembershipManager({
       startNode: () => this.#startNode(),
@@ -118,6 +126,7 @@ export class Cluster implements ClusterHandle {
    * Starts a cluster, by default with three nodes in a temporary folder. Resolves when all threads are running and all ports are
    * open. There may be no leader yet, but requests wait for one, and so does {@link leader}.
    *
+   * @param entryPoint is set by the commands of `oxide-kv`, and is not part of the public API
    * @throws OxideError `bad_request` for an invalid option
    * @throws StartError if a node cannot start, because its directory is in use, its port is taken, or its data are damaged. All
    * nodes are then stopped again
@@ -126,13 +135,13 @@ export class Cluster implements ClusterHandle {
    *
    * const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    */
-  static async start(rawOptions: ClusterOptions = {}): Promise<Cluster> {
+  static async start(rawOptions: ClusterOptions = {}, entryPoint: EntryPoint = 'library'): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
     const options = checkClusterOptions(rawOptions);
     const { dataDir } = options;
     void removeAbandonedDirectories();
     const path = dataDir === undefined ? makeTemporaryDirectory() : absolute(dataDir);
-    const cluster = new Cluster(path, options);
+    const cluster = new Cluster(path, options, entryPoint);
     try {
       await cluster.#start();
     } catch (error) {
@@ -362,7 +371,7 @@ export class Cluster implements ClusterHandle {
       engine,
       directory: join(this.dataDir, `node-${id}`),
       seed: `${this.#random.uint32()}/${id}`,
-      ...createNodeSettings(this.#options),
+      ...createNodeSettings(this.#options, this.#entryPoint),
       server: this.#clientPorts?.get(id),
       network:
         this.#options.transport === 'tcp'

@@ -112,7 +112,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
 
 function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
   const { id, addr, clientAddr, peers } = options;
-  const settings = createNodeSettings(options);
+  const settings = createNodeSettings(options, 'server');
   const isInitialMember = options.join !== true || options.wasInitialMember === true;
   const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
   return {

@@ -66,6 +66,11 @@ export interface RaftConfig {
   readonly timeoutOffset: number;
   readonly timeoutSpread: number;
   /**
+   * Scales the election timeouts of a node that has seen neither a leader nor a new term since it started. A long timeout protects
+   * a leader, and a cluster that is starting has none. If there is a leader after all, its followers reject the early pre-vote.
+   */
+  readonly startupTimeoutFactor: number;
+  /**
    * Pre-vote (thesis §9.6): a node increments its term only after a majority has confirmed that it could win. Pre-vote,
    * `checkQuorum` and `stickiness` improve availability, and are switched off only to teach the algorithm of the paper. Lease
    * reads need all three.
@@ -106,12 +111,16 @@ export const RAFT_CONFIG: RaftConfig = {
   quiesceAfterMs: 0,
   timeoutOffset: 0,
   timeoutSpread: 1,
+  startupTimeoutFactor: 1,
   preVote: true,
   checkQuorum: true,
   stickiness: true,
   noop: true,
   restoresCommit: true,
 };
+
+/** The defaults of `oxide-kv node` and `serve`, with which a leader outlasts a slow sync or a pause of its process. */
+export const SERVER_TIMING = { electionMs: 1000, startupTimeoutFactor: 0.2 } as const;
 
 /**
  * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The election

@@ -14,6 +14,8 @@ import { type Progress, getProgress } from './progress.ts';
 
 /** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
 const WAIT_ELECTION_TIMEOUTS = 2;
+/** A voter that has missed this many heartbeats may have just been stopped, as in a rolling restart, so it is a poor successor. */
+const MISSED_HEARTBEATS_MAX = 5;
 
 export class LeaderTransfer {
   readonly #core: Core;
@@ -114,8 +116,9 @@ export class LeaderTransfer {
    */
   #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
+    const windowMs = Math.min(config.electionMs, MISSED_HEARTBEATS_MAX * config.heartbeatMs);
     const isHealthy = (candidate: Progress): boolean =>
-      !candidate.isOutOfResources && candidate.isRecentlyActive(nowMs, config.electionMs);
+      !candidate.isOutOfResources && candidate.isRecentlyActive(nowMs, windowMs);
     let best: Progress | undefined;
     for (const voter of listPossibleSuccessors(log.config, id)) {
       const progress = getProgress(this.#progress, voter);

@@ -51,7 +51,7 @@ async function startNodes(engine: string, smallHeapNodes: readonly number[] = []
       '--peers',
       peers.join(','),
     ];
-    const args = ['--data', join(directory, `n${node}`), '--engine', engine, '--election-ms', '1500'];
+    const args = ['--data', join(directory, `n${node}`), '--engine', engine];
     return new CliProcess(['node', ...args, ...addresses], { env: smallHeapNodes.includes(node) ? SMALL_HEAP : {} });
   });
   await vi.waitFor(async () => {

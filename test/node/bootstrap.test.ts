@@ -1,7 +1,9 @@
 /** Tests the first election of a new cluster, which need not wait for an election timeout. */
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { SERVER_TIMING } from '../../src/raft/config.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
@@ -32,6 +34,72 @@ test('the first initial member does not disturb the leader when it restarts', ()
   network.run(network.nowMs + 1000);
   expect(network.runUntilElected().id).toBe(newLeader.id);
   expect(newLeader.runningNode.status().raft.term).toBe(term);
+});
+
+describe('with the patient timeout of a server,', () => {
+  const createNetwork = (nodes: number): NodeNetwork =>
+    new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
+
+  /** Returns the virtual time until there is a leader. */
+  function measureElectionMs(network: NodeNetwork): number {
+    const startMs = network.nowMs;
+    network.runUntilElected();
+    return network.nowMs - startMs;
+  }
+
+  test('a new cluster without its first member elects a leader within half a second', () => {
+    const network = createNetwork(3);
+    for (const id of [1, 3]) network.crash(id);
+    network.run(5000);
+    network.start(3);
+    expect(measureElectionMs(network)).toBeLessThan(500);
+  });
+
+  test.each([1, 3])('a restarted cluster of %i elects a leader within half a second', (nodes) => {
+    const network = createNetwork(nodes);
+    network.run(100);
+    const ids = network.upHosts.map(({ id }) => id);
+    for (const id of ids) network.crash(id);
+    for (const id of ids) network.start(id);
+    expect(measureElectionMs(network)).toBeLessThan(500);
+  });
+
+  test('restarted followers that have heard from their leader wait a whole timeout for it', () => {
+    const network = createNetwork(3);
+    network.run(100);
+    for (const id of [2, 3]) {
+      network.crash(id);
+      network.start(id);
+      network.run(network.nowMs + 300);
+    }
+    network.isolate(1);
+    network.run(network.nowMs + 900);
+    expect([2, 3].map((id) => network.host(id).runningNode.leader)).toEqual([1, 1]);
+  });
+
+  test('a leader does not hand over to a follower that stopped half a second ago', () => {
+    const network = createNetwork(3);
+    network.run(100);
+    network.crash(2);
+    network.run(600);
+    expect(network.submitAndWait(1, { kind: 'transferLeader', to: 0 })).toEqual({ kind: 'leader', leader: 3 });
+  });
+
+  test('a watch that is opened as the leader falls silent survives the election', () => {
+    for (const electionMs of [1000, 4000]) {
+      const network = new NodeNetwork({ nodes: 3, seed: 7, raft: { ...SERVER_TIMING, electionMs } });
+      const leader = network.runUntilElected();
+      network.run(network.nowMs + 100);
+      network.isolate(leader.id);
+      const kinds: string[] = [];
+      const { runningNode } = network.host((leader.id % 3) + 1);
+      runningNode.watch({ range: ALL_KEYS, after: undefined, prevKv: false }, { forward: true }, ({ kind }) =>
+        kinds.push(kind),
+      );
+      network.run(network.nowMs + 4 * electionMs);
+      expect(kinds).toEqual(['started']);
+    }
+  });
 });
 
 /** Returns whether node 1 leads at any time in the next ten seconds. */

@@ -21,9 +21,11 @@ import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry 
 import type { CliCommand, Context } from '../command.ts';
 import { JSON_EVENT_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
 import {
+  ELECTION_OPTION,
   ENGINE_OPTION,
   HISTORY_OPTION,
   parseClusterName,
+  parseElectionMs,
   parseEngine,
   parseHistoryRevisions,
 } from '../engine-option.ts';
@@ -71,8 +73,7 @@ export const command: CliCommand = {
     ...PROBES_OPTION,
     '--no-forward':
       'Instead of forwarding requests, followers reject them with "Not a leader" and the address of the leader',
-    '--election-ms MS':
-      'Election timeouts are random, from MS to twice that (default 250); raise it for slow networks, to the same value on all nodes',
+    ...ELECTION_OPTION,
     '--heartbeat-ms MS': 'Heartbeat interval (default 50, or a fifth of --election-ms if that is less)',
     '--lease-reads':
       'Serve reads under a leader lease, without a round trip to a majority; requires a clock drift below 10 %; set it on all nodes or on none',
@@ -113,7 +114,7 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
   const { advertisedPeerAddress, advertisedClientAddress, peerListenAddress, clientListenAddress } =
     readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
-  const electionMs = args.integer('election-ms', { min: 10, max: 60_000 }, 250);
+  const electionMs = parseElectionMs(args);
   const heartbeatMs = args.integer('heartbeat-ms', { min: 1, max: 60_000 }, Math.min(50, Math.floor(electionMs / 5)));
   if (heartbeatMs * 2 > electionMs) {
     throw new UsageError(`Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`);

@@ -15,7 +15,7 @@ const ELECTION_MS = 6 * DELAY_MS;
 
 /** Starts a cluster like `Cluster.start()`. The delays already apply to the first election. */
 export async function startSlowCluster(options: ClusterOptions): Promise<Cluster> {
-  const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS });
+  const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS }, 'demo');
   cluster.baseDelayMs = DELAY_MS;
   return cluster;
 }
