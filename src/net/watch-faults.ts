@@ -94,6 +94,12 @@ export class WatchFaults {
     if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
       this.#deliver(watch, { kind: 'rejected', reason: 'compacted', revision, compactedRevision });
+    } else if (heldEvent?.kind === 'changes') {
+      // The changes were read before the compaction, which has removed the previous values of those at its revision.
+      const changes = heldEvent.changes.map(({ previous, ...change }) =>
+        previous !== undefined && change.modRevision > compactedRevision ? { ...change, previous } : change,
+      );
+      this.#deliver(watch, { ...heldEvent, changes });
     } else if (heldEvent !== undefined) this.#deliver(watch, heldEvent);
   }
 
