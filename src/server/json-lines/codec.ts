@@ -17,7 +17,7 @@
  *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
  *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
  *   {"Unlock":{"name":"a","token":7}}                      the same replies as for Lock
- *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
+ *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":17}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
  *                                                          "previous":true adds "previous":"0"|null, the previous value
  *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
  *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}

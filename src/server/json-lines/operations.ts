@@ -134,7 +134,8 @@ export function createWatchRequest(
     encode(event) {
       switch (event.kind) {
         case 'started':
-          return `{"status":"ok","revision":${event.revision}}`;
+          // A client may resume from this line, so it must not name a revision whose changes are still to come.
+          return `{"status":"ok","revision":${after ?? event.revision}}`;
         case 'changes':
           return event.changes.map((change) => encodeChange(change, isBase64, prevKv)).join('\n');
         case 'rejected':

@@ -118,6 +118,11 @@ test('no other response comes between the fragments of a revision', async () => 
     const eventsByWatch = receiveLikeGoClient(client.responses);
     for (let id = 0; id < 4; id++)
       expect(eventsByWatch.get(id), `seed ${seed}, watch ${id}`).toEqual([...deleteEvents, ...putEvents]);
+    let sentRevision = 0;
+    for (const { watch_id: id, header, events, created } of client.responses) {
+      sentRevision = Math.max(sentRevision, events.at(-1)?.kv?.mod_revision ?? 0);
+      if (id === -1 && !created) expect(header?.revision, `seed ${seed}`).toBeGreaterThanOrEqual(sentRevision);
+    }
     counts.fragments += client.responses.filter(({ fragment }) => fragment).length;
     counts.progress += client.responses.filter(({ watch_id, created }) => watch_id === -1 && !created).length;
     counts.waits += client.waitCount;

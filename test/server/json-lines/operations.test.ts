@@ -142,7 +142,8 @@ test('Watch sends one line per change, even after a half-close, and starts at th
   ]);
   connection.socket.destroy();
   const resumedLines = await sendAndReadLines(port, `{"Watch":{"prefix":"w/","after":${revision + 1}}}\n`, 3);
-  expect(resumedLines.slice(1)).toEqual(lines.slice(1));
+  // A client may resume from the first line too, so that line must not name the newest revision.
+  expect(resumedLines).toEqual([`{"status":"ok","revision":${revision + 1}}`, ...lines.slice(1)]);
 });
 
 test('Watch ends with an error if its start revision is in the future', async () => {
