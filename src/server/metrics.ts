@@ -4,7 +4,7 @@
  */
 import { BUCKET_BOUNDS_SECONDS, Histogram } from '../lib/histogram.ts';
 import { type TrafficCounters, NO_TRAFFIC } from '../net/peer-traffic.ts';
-import { type NodeMetrics, type NodeStatus, isLearner } from '../net/protocol.ts';
+import { type NodeMetrics, type NodeService, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION } from '../lib/version.ts';
 import { METHODS } from './etcd/methods.ts';
@@ -16,12 +16,13 @@ type Labels = Readonly<Record<string, string | number>>;
 type Sample = readonly [labels: Labels, value: number];
 type MetricType = 'gauge' | 'counter' | 'histogram';
 
-/** Renders the whole page. `node` is undefined for a node without counters. */
-export function formatMetrics(status: NodeStatus, node: NodeMetrics | undefined, server: ServerMetrics): string {
+/** Renders the whole page. */
+export function formatMetrics(status: NodeStatus, service: NodeService, server: ServerMetrics): string {
   return [
     ...formatRaftMetrics(status),
     ...formatStorageMetrics(status),
-    ...(node === undefined ? [] : formatNodeMetrics(node, status)),
+    ...formatGauge('etcd_debugging_mvcc_watcher_total', 'Open watches, of all protocols', service.summary.watchCount),
+    ...(service.metrics === undefined ? [] : formatNodeMetrics(service.metrics, status)),
     ...formatRequestMetrics(server),
     ...formatCallMetrics(server),
     ...formatClientMetrics(server),

@@ -98,7 +98,7 @@ export class ClusterProxy implements NodeService {
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
   /** The summary of the node that was selected last. */
-  #lastSummary: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+  #lastSummary = { id: 0, term: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision that any selected node has reported. A new leader may briefly report a lower one. */
   #highestRevision = 0;
   /** The current leader, or 0 if there is none. */
@@ -113,7 +113,8 @@ export class ClusterProxy implements NodeService {
   get summary(): NodeSummary {
     this.#selectNode();
     const leader = this.#leader === 0 && !this.#isInGracePeriod ? 0 : this.#lastSummary.id;
-    return { ...this.#lastSummary, cluster: this.#clusterId, leader, revision: this.#highestRevision };
+    const watchCount = this.#watches.size;
+    return { ...this.#lastSummary, cluster: this.#clusterId, leader, revision: this.#highestRevision, watchCount };
   }
 
   submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {

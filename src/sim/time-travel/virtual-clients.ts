@@ -218,6 +218,10 @@ export class VirtualClients {
     return ENDED_WATCH;
   }
 
+  countWatches(node: number): number {
+    return this.#watches.get(node)?.openCount ?? 0;
+  }
+
   /** Must be called after each turn (event loop iteration) of a node, so that its watches send their new events. */
   afterTurn(node: number): void {
     this.#watches.get(node)?.advance(this.#time.nowMs());

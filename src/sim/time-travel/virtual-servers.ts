@@ -130,7 +130,8 @@ function createService(
   };
   return {
     get summary() {
-      return getNodeSummary(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+      const summary = getNodeSummary(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+      return { ...summary, watchCount: clients.countWatches(id) };
     },
     submit: (request, options, onResponse) => time.admitRequest(() => submit(request, options, onResponse)),
     watch: (request, options, onEvent) =>

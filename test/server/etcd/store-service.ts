@@ -40,7 +40,7 @@ export class StoreService implements NodeService {
 
   get summary(): NodeSummary {
     const { revision, compactedRevision } = this.machine.store;
-    return { id: 2, cluster: 'test', term: 3, leader: this.leader, revision, compactedRevision };
+    return { id: 2, cluster: 'test', term: 3, leader: this.leader, revision, compactedRevision, watchCount: 0 };
   }
 
   submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {

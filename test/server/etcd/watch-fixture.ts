@@ -44,7 +44,15 @@ export class FakeWatchService implements NodeService {
 
   get summary(): NodeSummary {
     const { revision, compactedRevision } = this.machine.store;
-    return { id: 1, cluster: 'test', term: 1, leader: 1, revision, compactedRevision };
+    return {
+      id: 1,
+      cluster: 'test',
+      term: 1,
+      leader: 1,
+      revision,
+      compactedRevision,
+      watchCount: this.#watches.openCount,
+    };
   }
 
   submit(): void {
