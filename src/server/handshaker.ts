@@ -9,15 +9,18 @@ export class Handshaker {
 
   /**
    * If the certificates include `ca`, every client must present a certificate. Throws the errors of {@link checkCertificates}.
+   *
+   * @param prefersHttp1 whether a client that offers both versions of HTTP gets HTTP/1.1 at present
    */
-  constructor(certificates: Certificates) {
+  constructor(certificates: Certificates, prefersHttp1: () => boolean) {
     checkCertificates(certificates);
     const requiresClientCert = certificates.ca !== undefined;
     this.#server = createServer({
       ...certificates,
       requestCert: requiresClientCert,
       rejectUnauthorized: requiresClientCert,
-      ALPNProtocols: ['h2', 'http/1.1'],
+      ALPNCallback: ({ protocols }) =>
+        (prefersHttp1() ? ['http/1.1', 'h2'] : ['h2', 'http/1.1']).find((name) => protocols.includes(name)),
     });
     this.#server.on('secureConnection', (tlsSocket) => this.#completeHandshake(tlsSocket));
     // Node.js itself closes a connection whose handshake fails.

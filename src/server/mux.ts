@@ -89,7 +89,9 @@ export class MuxConnection implements Connection {
     for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read()) parts.push(part);
     this.#firstBytes = Buffer.concat(parts);
     const protocol = detectProtocol(this.#firstBytes.toString('latin1', 0, 16));
-    if (protocol !== undefined) this.#startProtocol(protocol);
+    // While the test server is down, gRPC clients must find no server, so that they wait as they do for a stopped etcd.
+    if (protocol === 'http2' && this.#host.service.testControls?.isDown() === true) this.destroy();
+    else if (protocol !== undefined) this.#startProtocol(protocol);
   }
 
   /** Hands the socket over to a protocol, including the bytes that were already read. */

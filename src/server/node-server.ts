@@ -67,7 +67,9 @@ export class NodeServer {
    */
   static async listen(options: ServerSettings): Promise<NodeServer> {
     const { tls, probes = [], portWaitMs = 0 } = options;
-    const handshaker = tls === undefined ? undefined : new Handshaker(tls);
+    // A test server that is down refuses HTTP/2, but must still receive the script that ends the outage.
+    const isDown = (): boolean => options.service.testControls?.isDown() === true;
+    const handshaker = tls === undefined ? undefined : new Handshaker(tls, isDown);
     const listener = createServer({
       allowHalfOpen: true, // `nc` half-closes first and still expects its responses.
       noDelay: true,

@@ -38,9 +38,11 @@ function reconnect(): void {
 }
 
 export async function run(script: string): Promise<void> {
+  const isDown = (): boolean => store.cluster.nodes.every(({ state }) => state === 'crashed');
+  const wasDown = isDown();
   expect(await store.run(script)).toMatchObject({ kind: 'ok' });
-  if (store.cluster.nodes.some(({ state }) => state !== 'crashed')) return;
-  // The server has ended all connections.
+  if (!wasDown && !isDown()) return;
+  // A server that is down ends all gRPC connections, also new ones.
   client.close();
   reconnect();
 }

@@ -136,6 +136,18 @@ describe('watches', () => {
     expect(listValues()).toEqual(['1', '2', '3'].map(toBase64));
   });
 
+  test.each([
+    ['compact\nrelease watches', false],
+    ['release watches\ncompact', true],
+  ])('that are held keep the previous value of an event after %j: %s', async (script, hasPrevious) => {
+    await put('a');
+    const watch = await openWatch({ prev_kv: true });
+    await run(`hold watches\ndel a\n${script}`);
+    await until('the event has arrived', () => watch.responses.length === 2);
+    const [event] = Object(watch.responses[1]).events;
+    expect([event.type, 'prev_kv' in event]).toEqual(['DELETE', hasPrevious]);
+  });
+
   test('that the lock service uses internally are not affected by faults', async () => {
     await openWatch();
     const { key } = Object(at((await lock()).responses, 0));
@@ -261,5 +273,5 @@ test('a snapshot still succeeds and contains the keys while one node is down, bu
   const file = Buffer.concat(responses.map((part) => Buffer.from(Object(part).blob, 'base64')));
   expect(file.includes('key in a snapshot')).toBe(true);
   await run('crash n2\ncrash n3');
-  expect(await call('Maintenance/Snapshot', {})).toMatchObject({ code: UNAVAILABLE });
+  await waitForMatch(post('maintenance/snapshot', {}), /^HTTP\/1.1 503/);
 });

@@ -1,17 +1,20 @@
 /** Tests that the test server is down while no node runs, and that it says `ok` only for commands that it has executed. */
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
-import { connect as dial } from 'node:net';
+import { type Socket, connect as dial } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { TLSSocket, connect as dialTls } from 'node:tls';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { sendLine, until } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
 
 /** The key "a" in base64. */
 const KEY = 'YQ==';
-const UNAVAILABLE = 14;
 const WATCH_BODY = JSON.stringify({ create_request: { key: KEY } });
 
 async function startStore(nodes = 3) {
@@ -68,9 +71,9 @@ test('while no node runs, every request but a script fails at once, and uses up 
   const { store, address, run, post, openGrpc } = await startStore();
   await run('fail 1\npower cut');
   const beforeMs = store.cluster.time.nowMs();
-  const client = openGrpc();
-  for (const method of ['KV/Put', 'KV/Range', 'Watch/Watch', 'Lease/LeaseKeepAlive', 'Maintenance/Alarm'])
-    expect(await client.call(`/etcdserverpb.${method}`, {}), method).toMatchObject({ code: UNAVAILABLE });
+  expect(await openGrpc().call('/etcdserverpb.KV/Put', {})).toMatchObject({ code: undefined });
+  for (const path of ['kv/put', 'kv/range', 'lease/keepalive', 'maintenance/alarm'])
+    expect((await post(`/v3/${path}`, '{}')).status, path).toBe(503);
   expect((await post('/v3/watch', WATCH_BODY)).status).toBe(503);
   for (const path of ['version', 'health', 'livez', 'readyz', 'metrics'])
     expect((await fetch(`http://${address}/${path}`)).status, path).toBe(503);
@@ -78,9 +81,63 @@ test('while no node runs, every request but a script fails at once, and uses up 
     expect(await sendLine(address, request)).toMatchObject({ code: 'unavailable' });
   expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
   expect((await post('/do', 'restart all')).status).toBe(200);
+  const client = openGrpc();
   const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY }, { hasleader: 'true' });
   expect((await put()).message).toMatch(/the test injected a failure/);
   expect(await put()).toMatchObject({ code: 0 });
+});
+
+test.each(['TCP', 'TLS', ...(process.platform === 'win32' ? [] : ['a Unix socket'])])(
+  'over %s, a gRPC client finds no server during an outage, and a script can end it',
+  async (kind) => {
+    const host = kind === 'a Unix socket' ? join(tmpdir(), `oxide-${process.pid}.sock`) : '127.0.0.1';
+    const listen = [{ host, port: 0, ...(kind === 'TLS' && { tls: NODE_CERT }) }];
+    const store = await TestServer.start({ nodes: 1, seed: 1, isTimeStopped: true, listen });
+    onTestFinished(() => store.stop());
+    const target =
+      kind === 'a Unix socket' ? { path: host } : { host, port: Number(at(store.addresses, 0).split(':')[1]) };
+    const open = (ALPNProtocols: string[]): Socket => {
+      const socket = kind === 'TLS' ? dialTls({ ...target, ca: CA_CERT, ALPNProtocols }) : dial(target);
+      onTestFinished(() => void socket.destroy());
+      return socket.on('error', () => undefined);
+    };
+    // A gRPC client considers a server to be up once the server has sent its first frame.
+    const isGreeted = (): Promise<boolean> =>
+      new Promise((resolve) => {
+        const socket = open(['h2']);
+        socket.on('data', () => resolve(true)).on('close', () => resolve(false));
+        socket.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+      });
+    await store.run('power cut');
+    expect(await isGreeted()).toBe(false);
+    // curl and Go offer both versions of HTTP.
+    const control = open(['h2', 'http/1.1']);
+    control.write(formatPost('/do', 'restart all'));
+    expect(String(await once(control, 'data'))).toMatch(/^HTTP\/1.1 200/);
+    if (control instanceof TLSSocket) expect(control.alpnProtocol).toBe('http/1.1');
+    expect(await isGreeted()).toBe(true);
+  },
+);
+
+test('the gauge of watches counts every protocol, and falls to 0 when the clients go', async () => {
+  const { address, run, openGrpc, openSocket } = await startStore();
+  const readGauge = async (): Promise<string | undefined> =>
+    /^etcd_debugging_mvcc_watcher_total (.*)/m.exec(await (await fetch(`http://${address}/metrics`)).text())?.[1];
+  const grpc = openGrpc();
+  const call = grpc.open('/etcdserverpb.Watch/Watch');
+  for (let i = 0; i < 2; i++) call.send({ create_request: { key: KEY } });
+  const others = [openSocket('{"Watch":{"prefix":"a"}}\n'), openSocket(formatPost('/v3/watch', WATCH_BODY))];
+  const native = await connect(address);
+  onTestFinished(() => native.close());
+  const nextChange = native.watch('a')[Symbol.asyncIterator]().next();
+  await expect.poll(readGauge).toBe('5');
+  await run('crash leader\nrun until leader');
+  call.send({ cancel_request: { watch_id: '1' } });
+  await expect.poll(readGauge).toBe('4');
+  for (const { socket } of [grpc, ...others]) socket.resetAndDestroy();
+  await native.close();
+  await nextChange;
+  await expect.poll(readGauge).toBe('0');
 });
 
 test.each(['delay 1 1m', 'run\npartition n1 | n2 | n3'])(
