@@ -8,14 +8,15 @@ import { fileURLToPath } from 'node:url';
 import { at } from '../../src/lib/assert.ts';
 import { describeMachine, printProgress, readArguments } from '../live/report.ts';
 import * as large from './large-store.ts';
-import { COMPARE_AND_SWAP, GET, PUT, measureFailover, measureLoad } from './requests.ts';
+import { COMPARE_AND_SWAP, GET, PUT, measureFailover, measureFrozenFailover, measureLoad } from './requests.ts';
 import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cluster.ts';
 import { type Column, type Row, Table, formatNumber } from './table.ts';
 
 const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints the medians as Markdown tables. All stores have
 their default settings, and values have 100 bytes. It needs Linux, etcd and h2load, and takes several minutes.
 
-First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow.
+First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow:
+the leader is killed with SIGKILL, or frozen with SIGSTOP.
 Then each store in turn is filled with keys, read, and restarted after SIGKILL.
 A measurement that fails says so in its cell, and makes the exit code 1.
 
@@ -197,7 +198,11 @@ async function compareFailovers(): Promise<void> {
   for (const contestant of contestants) {
     const entry = start(contestant);
     for (let round = 0; round < settings.rounds; round++)
-      await measure(entry, [{ label: 'failover, ms' }], () => measureFailover(entry.cluster));
+      await measure(entry, [{ label: 'failover after kill -9, ms' }], () => measureFailover(entry.cluster));
+    for (let round = 0; round < settings.rounds; round++)
+      await measure(entry, [{ label: 'failover from a frozen leader, ms' }], () =>
+        measureFrozenFailover(entry.cluster),
+      );
     await entry.cluster.kill();
   }
 }

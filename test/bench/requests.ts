@@ -103,3 +103,16 @@ export async function measureFailover(cluster: StoreCluster): Promise<number> {
     cluster.start();
   }
 }
+
+/** Freezes the leader, and returns the milliseconds until another node has acknowledged a put. Then it thaws the old leader. */
+export async function measureFrozenFailover(cluster: StoreCluster): Promise<number> {
+  const leader = await cluster.findLeader();
+  const startMs = performance.now();
+  cluster.signal(leader, 'SIGSTOP');
+  try {
+    await cluster.waitUntilServed((leader % NODE_IDS.length) + 1, PUT.request);
+    return performance.now() - startMs;
+  } finally {
+    cluster.signal(leader, 'SIGCONT');
+  }
+}

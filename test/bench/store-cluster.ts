@@ -61,6 +61,11 @@ export class StoreCluster {
     await Promise.all(children.filter((child) => child.kill('SIGKILL')).map((child) => once(child, 'exit')));
   }
 
+  /** Stops or continues a process. Its connections stay open, so its peers notice only its silence. */
+  signal(id: number, signal: 'SIGSTOP' | 'SIGCONT'): void {
+    this.#processes.get(id)?.kill(signal);
+  }
+
   getClientPort(id: number): number {
     return this.#firstPort + NODE_IDS.length + id - 1;
   }
