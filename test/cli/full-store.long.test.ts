@@ -39,7 +39,7 @@ function formatPeer(node: number): string {
   return `127.0.0.1:${port + 3 + node}`;
 }
 
-/** Starts three processes. The election timeout is long, since no lock can be renewed during an election on a busy machine. */
+/** Starts three processes with the default timeouts. */
 async function startNodes(engine: string, smallHeapNodes: readonly number[] = []): Promise<void> {
   servers = [0, 1, 2].map((node) => {
     const peers = [0, 1, 2].filter((other) => other !== node).map(formatPeer);

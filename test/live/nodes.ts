@@ -20,6 +20,17 @@ const EXIT_TIMEOUT_MS = 5000;
 /** The number of output lines that are kept from a node's earlier processes. */
 const PREVIOUS_OUTPUT_LINES_MAX = 100;
 
+interface NodeProcessesOptions {
+  readonly nodeCount: number;
+  readonly directory: string;
+  readonly snapshotEntries: number;
+  readonly random: Random;
+  /** Additional arguments of `oxide-kv node`. */
+  readonly args?: readonly string[];
+  /** Additional environment variables of the processes. */
+  readonly env?: Record<string, string>;
+}
+
 /** Nodes are numbered from 0. */
 export class NodeProcesses {
   readonly count: number;
@@ -27,6 +38,8 @@ export class NodeProcesses {
   readonly unexpectedExits: string[] = [];
   readonly #directory: string;
   readonly #snapshotEntries: number;
+  readonly #args: readonly string[];
+  readonly #env: Record<string, string>;
   readonly #basePort: number;
   readonly #mesh: ProxyMesh;
   /** The current process of each node, or undefined while the node is down. */
@@ -36,25 +49,18 @@ export class NodeProcesses {
   /** For each node, the last lines that its earlier processes printed. */
   readonly #previousOutputLines: (readonly string[])[] = [];
 
-  private constructor(
-    options: { readonly nodeCount: number; readonly directory: string; readonly snapshotEntries: number },
-    basePort: number,
-    mesh: ProxyMesh,
-  ) {
+  private constructor(options: NodeProcessesOptions, basePort: number, mesh: ProxyMesh) {
     this.count = options.nodeCount;
     this.#directory = options.directory;
     this.#snapshotEntries = options.snapshotEntries;
+    this.#args = options.args ?? [];
+    this.#env = options.env ?? {};
     this.#basePort = basePort;
     this.#mesh = mesh;
   }
 
   /** Starts all nodes, and resolves when they listen. `options.directory` is the parent of their data directories. */
-  static async start(options: {
-    readonly nodeCount: number;
-    readonly directory: string;
-    readonly snapshotEntries: number;
-    readonly random: Random;
-  }): Promise<NodeProcesses> {
+  static async start(options: NodeProcessesOptions): Promise<NodeProcesses> {
     const basePort = await findFreePorts(options.nodeCount * 2);
     const ports = Array.from({ length: options.nodeCount }, (_, i) => basePort + i);
     const mesh = await ProxyMesh.listen(ports, options.random);
@@ -184,9 +190,10 @@ export class NodeProcesses {
       .map((peer) => `${peer + 1}=${HOST}:${this.#mesh.getPort({ from: node, to: peer })}`);
     const args = ['node', '--cluster', CLUSTER_NAME, '--id', String(node + 1), '--addr', peerAddress];
     args.push('--client-addr', at(this.endpoints, node), '--data', join(this.#directory, String(node + 1)));
-    args.push('--snapshot-entries', String(this.#snapshotEntries));
+    args.push('--snapshot-entries', String(this.#snapshotEntries), ...this.#args);
     if (peers.length > 0) args.push('--peers', ...peers);
     this.#processes[node] = new CliProcess(args, {
+      env: this.#env,
       onUnexpectedExit: (reason) => this.unexpectedExits.push(`node ${node + 1} ${reason}`),
     });
   }

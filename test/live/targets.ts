@@ -17,6 +17,8 @@ import { type FaultCounts, FaultCounter, type InterruptibleSleep, type TortureTa
 const HOST = '127.0.0.1';
 const FREEZE_MS_MAX = 1500;
 const DOWNTIME_MS_MAX = 1000;
+/** Most faults last under two seconds. With the default election timeout, few of them would depose a leader. */
+const FAST_ELECTIONS = ['--election-ms', '250'];
 const EVENTS_MAX = 200;
 
 /**
@@ -95,7 +97,7 @@ class SingleProcessTarget implements TortureTarget {
 
   async #spawn(): Promise<void> {
     const { nodeCount, directory } = this.#options;
-    const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory];
+    const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory, ...FAST_ELECTIONS];
     args.push('--nodes', String(nodeCount), '--client-port', String(this.#basePort));
     this.#child = new CliProcess(args, {
       onUnexpectedExit: (reason) => this.unexpectedExits.push(`"serve" ${reason}`),
@@ -127,7 +129,7 @@ class ProcessPerNodeTarget implements TortureTarget {
 
   async start(): Promise<void> {
     const random = new Random(`${this.#options.seed}/links`);
-    this.#nodes = await NodeProcesses.start({ ...this.#options, random });
+    this.#nodes = await NodeProcesses.start({ ...this.#options, random, args: FAST_ELECTIONS });
   }
 
   createClient(timeoutMs: number, firstNode = 0): Promise<ClusterClient> {
