@@ -21,6 +21,7 @@ interface NodePort {
 
 export class PortTransport implements ClientTransport {
   readonly inFlightMax = 4096;
+  readonly explainNoLeader: ClientTransport['explainNoLeader'];
   readonly #pinnedNode: NodeId;
   readonly #nodePorts: Map<NodeId, NodePort> = new Map();
   #listener: ClientTransportListener | undefined;
@@ -29,7 +30,8 @@ export class PortTransport implements ClientTransport {
   #closedError: ErrorReply | undefined;
 
   /** @param pinnedNode the node that gets all requests, or 0 to follow the leader */
-  constructor(pinnedNode: NodeId = 0) {
+  constructor(pinnedNode: NodeId = 0, explainNoLeader?: () => string) {
+    this.explainNoLeader = explainNoLeader;
     this.#pinnedNode = pinnedNode;
   }
 

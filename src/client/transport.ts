@@ -42,6 +42,8 @@ export interface ClientTransportListener {
 export interface ClientTransport {
   /** Whether there is a leader, as far as this transport knows. */
   readonly hasLeader: boolean;
+  /** Returns a suffix for the message of a timeout, which says why there is no leader. It is empty if the reason is unknown. */
+  readonly explainNoLeader?: (() => string) | undefined;
   /** The limit on requests in flight. Without it, further requests would queue in the transport while their timeouts run. */
   readonly inFlightMax: number;
   /** Called once, before anything is sent. */

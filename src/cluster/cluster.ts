@@ -27,7 +27,7 @@ import type {
   RemoveNodeOptions,
 } from './api.ts';
 import type { ClientOptions, LogClient } from '../client/api.ts';
-import { awaitLeader, compactHistory, resetCluster } from './shared-methods.ts';
+import { awaitLeader, compactHistory, describeSlowDisk, resetCluster } from './shared-methods.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
@@ -270,7 +270,7 @@ export class Cluster implements ClusterHandle {
     this.#checkRunning();
     const options = checkOptions('client()', rawOptions, CLIENT_VALIDATORS);
     if (options.node !== undefined) this.node(options.node);
-    const transport = new PortTransport(options.node);
+    const transport = new PortTransport(options.node, () => describeSlowDisk(this.view()));
     const client: StoreClient = new StoreClient(transport, {
       ...options,
       // A watch need not keep the process alive. Without client ports, only this process can write, so no more events could

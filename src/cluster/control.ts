@@ -33,6 +33,7 @@ export interface WorkerConfig {
   readonly seed: string;
   /** Overrides the defaults of the Raft core. */
   readonly raft: NonNullable<NodeOptions['raft']>;
+  readonly slowDiskRemedy: string;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;
   readonly memtableBytes?: number;

@@ -7,13 +7,14 @@ import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { TIMEOUT_VALIDATORS } from './options.ts';
+import type { ClusterView } from './view.ts';
 
 const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_POLL_MS = 5;
 
 /** Implements `ClusterHandle.leader`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
-  cluster: Pick<ClusterHandle, 'node'>,
+  cluster: Pick<ClusterHandle, 'node' | 'view'>,
   options: MemberChangeOptions,
   clock: Clock,
   findLeaderId: () => number,
@@ -23,9 +24,16 @@ export async function awaitLeader(
   for (;;) {
     const leaderId = findLeaderId();
     if (leaderId !== 0) return cluster.node(leaderId);
-    if (clock.nowMs() > deadlineMs) throw new OxideError('unavailable', `No leader within ${timeoutMs} ms`);
+    if (clock.nowMs() > deadlineMs)
+      throw new OxideError('unavailable', `No leader within ${timeoutMs} ms${describeSlowDisk(cluster.view())}`);
     await sleepFor(clock, LEADER_POLL_MS);
   }
+}
+
+/** Returns a suffix for an error message if a slow disk keeps the cluster from electing a leader, and otherwise an empty string. */
+export function describeSlowDisk({ leader, nodes }: ClusterView): string {
+  const node = nodes.find(({ state, status }) => state === 'running' && status?.local.slowSyncProblem !== undefined);
+  return leader !== 0 || node === undefined ? '' : `: on n${node.id}, ${node.status?.local.slowSyncProblem}`;
 }
 
 /** Implements `ClusterHandle.reset`, using `client` to delete the keys and leases. */

@@ -81,6 +81,8 @@ export interface NodeOptions {
    * The wait starts again when a peer reconnects after a rejection. Default 0.
    */
   readonly soleVoterWaitMs?: number;
+  /** What the user can do if syncs are too slow for elections. If it is absent, as in simulations, they are not reported. */
+  readonly slowDiskRemedy?: string;
   readonly requestTimeoutMs: number;
   /**
    * A snapshot is normally saved after this many entries. It is saved later if the store is large, and sooner if the engine's

@@ -23,7 +23,7 @@ export interface ExclusionContext {
 
 interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
-  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
+  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem' | 'slowSyncProblem'>;
 }
 
 interface ReadyCheckContext extends ReadinessContext {
@@ -61,6 +61,7 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
   if (exclusionReason !== undefined) return exclusionReason;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (quota.isWriteBlocked) return quota.problem;
+  if (quota.slowSyncProblem !== undefined) return `It knows no leader: ${quota.slowSyncProblem}`;
   return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
 }
 

@@ -26,7 +26,7 @@ interface StatusContext {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
-  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem' | 'slowSyncProblem'>;
   readonly memoryQuota: { readonly problem: string | undefined };
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
@@ -62,6 +62,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   const local = {
     failure: node.quota.failureReason,
+    slowSyncProblem: node.quota.slowSyncProblem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
     silentPeers: node.raft.silentPeers,
@@ -112,6 +113,7 @@ function listProblems({ raft, quota, memoryQuota, peers, env }: StatusContext): 
   return [
     ...failureProblems,
     ...quotaProblems,
+    ...(quota.slowSyncProblem === undefined ? [] : [`It knows no leader: ${quota.slowSyncProblem}`]),
     ...abstentionProblems,
     ...peers.listProblems(env.nowMs()),
     ...(env.listProblems?.() ?? []),
