@@ -36,17 +36,18 @@ test('the first initial member does not disturb the leader when it restarts', ()
   expect(newLeader.runningNode.status().raft.term).toBe(term);
 });
 
+function createNetwork(nodes: number): NodeNetwork {
+  return new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
+}
+
+/** Returns the virtual time until there is a leader. */
+function measureElectionMs(network: NodeNetwork): number {
+  const startMs = network.nowMs;
+  network.runUntilElected();
+  return network.nowMs - startMs;
+}
+
 describe('with the patient timeout of a server,', () => {
-  const createNetwork = (nodes: number): NodeNetwork =>
-    new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
-
-  /** Returns the virtual time until there is a leader. */
-  function measureElectionMs(network: NodeNetwork): number {
-    const startMs = network.nowMs;
-    network.runUntilElected();
-    return network.nowMs - startMs;
-  }
-
   test('a new cluster without its first member elects a leader within half a second', () => {
     const network = createNetwork(3);
     for (const id of [1, 3]) network.crash(id);
