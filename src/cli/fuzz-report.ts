@@ -3,6 +3,7 @@ import { LOSS_PATH, OUTAGE_PATH } from '../sim/fuzz/outage.ts';
 import type { ProfileName } from '../sim/fuzz/report.ts';
 import type { SeedRange } from '../sim/fuzz/seeds.ts';
 import type { ShrinkResult } from '../sim/fuzz/shrink.ts';
+import { ADVERSITY_PATH } from '../sim/fuzz/steady.ts';
 import type { SeedFailure, Totals } from '../sim/fuzz/totals.ts';
 
 /** At most this many seeds are listed in a summary. */
@@ -50,7 +51,8 @@ export function describeTotals(
     `  run twice   ${totals.rerunSeedCount} seeds, compared event by event`,
     `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
   ];
-  for (const [label, prefix] of Object.entries({ 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH })) {
+  const prefixes = { 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH, adversity: ADVERSITY_PATH };
+  for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
     for (const [path, count] of paths) lines.push(`  ${label}   ${count} seeds: ${path.slice(prefix.length)}`);
   }

@@ -31,6 +31,7 @@ const SEEDS_PER_BATCH = {
   damage: 5,
   'paper-core': 50,
   paper: 5,
+  steady: 5,
 } as const;
 
 /** Exits with 0 if all invariants held, and with 1 if a violation was found. */
@@ -39,7 +40,7 @@ export const command: CliCommand = {
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness; steady runs nodes with the defaults of "oxide-kv node" on slow disks and under load, without failures, and checks that they keep their leader, their locks and their speed. A violation is reported with its seed, and with the shortest script that reproduces it.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',

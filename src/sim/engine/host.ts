@@ -24,7 +24,8 @@ export type MutantRegistry = (name: string | undefined) => {
 /** The settings of a simulated node, which are the same at every start. Most are options of the real node. */
 export interface SimNodeSettings
   extends
-    Required<Pick<NodeOptions, 'raft' | 'trailingEntries' | 'segmentBytesMax' | 'historyRevisions' | 'reserveBytes'>>,
+    Required<Pick<NodeOptions, 'raft'>>,
+    Pick<NodeOptions, 'trailingEntries' | 'segmentBytesMax' | 'historyRevisions' | 'reserveBytes'>,
     Pick<
       NodeOptions,
       'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'

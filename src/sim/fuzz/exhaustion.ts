@@ -33,7 +33,7 @@ export function checkResourceExhaustion(run: RunState): void {
   const random = new Random(`${plan.nodeSettings.seed}/shortage`);
   checkExhaustion(run, random, {
     description: 'fill all disks at once',
-    getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.nodeSettings.reserveBytes - 1) }),
+    getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, (plan.nodeSettings.reserveBytes ?? 1) - 1) }),
     mustKeepLeader: true,
   });
   // The leader may change while file descriptors are exhausted, because a node can keep writing until it needs a new file, and

@@ -3,8 +3,9 @@
  * generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Together, such runs reach more
  * states than runs that each use all kinds.
  */
+import { createNodeSettings } from '../../cluster/options.ts';
 import { Random } from '../../lib/random.ts';
-import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
+import { type RaftConfig, SERVER_TIMING, WITHOUT_EXTENSIONS, resolveRaftConfig } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { computeClockDriftMax } from '../engine/clock.ts';
@@ -54,6 +55,11 @@ const FAULT_KINDS = [
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
+/** The ordinary adversity of the profile `steady`, which steady.ts implements. */
+const STEADY_FAULT_KINDS = ['slowDisk', 'pause', 'reconnect', 'expiry', 'snapshot', 'lists', 'burst'] as const;
+
+export type SteadyFaultKind = (typeof STEADY_FAULT_KINDS)[number];
+
 export interface RunPlan {
   /** All nodes: the initial voters (`nodeSettings.voters`) and the spare nodes that may be added later. */
   readonly nodes: readonly NodeId[];
@@ -99,7 +105,7 @@ export interface RunPlan {
  * The faults that each profile excludes. No run has both unnoticed disk losses and membership changes, because the number of disks
  * that may safely be lost depends on the membership.
  */
-const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
+const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper' | 'steady'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
   membership: ['wipe', 'ignoredSyncs', 'bitRot'],
   disk: ['members', 'replace'],
@@ -155,6 +161,7 @@ const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 /** Generates the plan of a run. Equal seeds give equal plans. */
 export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: string | undefined): RunPlan {
+  if (profile === 'steady') return generateSteadyPlan(seed, mutantName);
   if (profile === 'paper') {
     const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, mutantName);
     return {
@@ -222,6 +229,57 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
     faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
   };
+}
+
+/** Generates a plan in which the nodes have the settings of `oxide-kv node`, and in which the nemesis injects no fault. */
+function generateSteadyPlan(seed: number, mutantName: string | undefined): RunPlan {
+  const { healthyLinks, timing, clockDriftMax, keyCount } = generateRunPlan('full', seed, mutantName);
+  const random = new Random(`steady/${seed}/plan`);
+  const nodes = random.chance(0.8) ? [1, 2, 3] : [1, 2, 3, 4, 5];
+  const defaults = createNodeSettings({ electionMs: SERVER_TIMING.electionMs }, 'server');
+  const raft = resolveRaftConfig(defaults.raft);
+  return {
+    nodes,
+    nodeSettings: {
+      ...defaults,
+      raft,
+      voters: nodes,
+      cluster: 'simulation',
+      seed: `steady/${seed}`,
+      mutantName,
+      shouldCampaignOnBootstrap: true,
+      storage: { kind: random.pick(['memory', 'lsm'] as const) },
+      // The quota of a real node depends on its heap. This one is so small that a burst meets back-pressure.
+      memoryBytesMax: 32 * 2 ** 20,
+    },
+    electionMs: raft.electionMs,
+    heartbeatMs: raft.heartbeatMs,
+    timeoutOffsets: nodes.map(() => raft.timeoutOffset),
+    clockDriftMax,
+    timing,
+    healthyLinks,
+    faultyLinks: healthyLinks,
+    hasWarmUp: true,
+    mayDamageMajority: false,
+    faultPhaseMs: 15_000,
+    clientCount: 2,
+    keyCount,
+    thinkMsMax: 400,
+    hasScans: false,
+    clientTimeoutMs: defaults.requestTimeoutMs + 2000,
+    faults: [],
+  };
+}
+
+/** Generates the faults of the profile `steady`. They begin after the first writes, and the first one sets the speed of the disks. */
+export function generateSteadyFaults({
+  nodeSettings,
+  faultPhaseMs,
+}: RunPlan): readonly PlannedFault<SteadyFaultKind>[] {
+  const random = new Random(`${nodeSettings.seed}/faults`);
+  const kinds = STEADY_FAULT_KINDS.filter(() => random.chance(0.8));
+  const times = Array.from({ length: kinds.length * 4 }, () => random.int(500, faultPhaseMs)).toSorted((a, b) => a - b);
+  return [500, ...times].map((atMs, i) => ({ number: i + 1, atMs, kind: i === 0 ? 'slowDisk' : random.pick(kinds) }));
 }
 
 /**

@@ -278,7 +278,8 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
   );
 }
 
-function healAll(run: RunState): void {
+/** Heals all nodes, and checks that they converge and respond to every request. */
+export function healAll(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
   scheduler.annotate('recover all nodes');
   // A node may detect damage on its disk only in this phase. It then exits, and the supervisor must restart it.

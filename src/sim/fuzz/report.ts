@@ -18,6 +18,7 @@ import { InvariantViolation } from './violation.ts';
  * and log corruption.
  * - `paper-core` (cores) and `paper` (complete nodes) run Raft as in the paper and the lessons, without pre-vote, check-quorum
  * and leader stickiness.
+ * - `steady` runs complete nodes with their default settings and without failures, and checks that they stay available.
  */
 export const PROFILES = [
   'core',
@@ -29,6 +30,7 @@ export const PROFILES = [
   'damage',
   'paper-core',
   'paper',
+  'steady',
 ] as const;
 
 export type ProfileName = (typeof PROFILES)[number];
@@ -67,8 +69,8 @@ interface RunReport {
   /** The code paths that the run has covered. See {@link PathCoverage}. */
   readonly paths: readonly string[];
   /**
-   * Whether the run proves nothing, either because too few operations succeeded, or because the linearizability check could not
-   * reach a verdict.
+   * Whether the run proves nothing, because too few operations succeeded, because the linearizability check could not reach a
+   * verdict, or because a run of `steady` met too little adversity.
    */
   readonly isVacuous: boolean;
 }
@@ -128,7 +130,7 @@ const SUCCESSFUL_OPERATIONS_MIN = 20;
  * Executes a run, and returns its result.
  *
  * @param run the state of the run, which `execute` updates
- * @param execute executes the run. It throws on a violation, and returns false if the linearizability check reached no verdict.
+ * @param execute executes the run. It throws on a violation, and returns false if its checks reached no verdict.
  */
 export function executeRun(
   run: {

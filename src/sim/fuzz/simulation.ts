@@ -17,7 +17,7 @@ import { InProcessHost } from '../engine/in-process-host.ts';
 import { mutantRegistry } from '../mutants/index.ts';
 import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
-import { checkRecovery } from './liveness.ts';
+import { checkRecovery, healAll } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
 import { LOSS_PATH, OUTAGE_PATH, listLossSituations } from './outage.ts';
 import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, executeRun } from './report.ts';
@@ -25,6 +25,7 @@ import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './availability.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
+import { SteadyRun } from './steady.ts';
 import { Supervisor } from './supervisor.ts';
 import { corruptDeposedLeader, checkTampering } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
@@ -58,6 +59,7 @@ export class Simulation implements RunState, SchedulerObserver {
   readonly #responses: ResponseChecker = new ResponseChecker();
   readonly #leadership: LeaderChecker;
   readonly #paths: PathCoverage = new PathCoverage();
+  readonly #steady: SteadyRun | undefined;
   readonly #reads = { pausedCount: 0 };
   /** Nodes to which clients send requests. */
   #servingNodes: readonly NodeId[];
@@ -108,6 +110,7 @@ export class Simulation implements RunState, SchedulerObserver {
     };
     this.workload = new Workload({ ...plan, ...nodeSettings, ...clientOptions });
     this.#expiringKeys = new ExpiringKeys(new Random(`${seed}/expiring`), { ...plan, ...clientOptions });
+    this.#steady = profile === 'steady' ? new SteadyRun(this, this.#paths) : undefined;
   }
 
   run(): RunResult {
@@ -126,6 +129,10 @@ export class Simulation implements RunState, SchedulerObserver {
     return executeRun(runState, () => {
       this.#startNodes();
       this.#runFaultPhase();
+      if (this.#steady !== undefined) {
+        healAll(this);
+        return workload.checkLinearizable() && !this.#steady.isVacuous;
+      }
       const outage = checkRecovery(this);
       if (outage !== undefined) this.#paths.add(`${OUTAGE_PATH}${outage}`);
       if (profile === 'disk') {
@@ -200,6 +207,7 @@ export class Simulation implements RunState, SchedulerObserver {
 
   #checkTurn(node: NodeId, result: RunningNodeResult): void {
     this.#invariants.checkNode(node, result);
+    this.#steady?.checkTurn(node, result);
     for (const { kind, text } of result.events) {
       const invariant = VIOLATION_EVENTS.get(kind);
       if (invariant === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
@@ -251,7 +259,7 @@ export class Simulation implements RunState, SchedulerObserver {
   #runFaultPhase(): void {
     const { plan, scheduler } = this;
     scheduler.network.heal(plan.faultyLinks);
-    this.nemesis.start(this.options.omittedFaults);
+    (this.#steady ?? this.nemesis).start(this.options.omittedFaults);
     this.driveClients();
     scheduler.run(scheduler.nowMs + plan.faultPhaseMs);
     this.nemesis.stop();

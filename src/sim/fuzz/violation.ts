@@ -21,6 +21,7 @@ export type InvariantName =
   | 'bounded traffic'
   | 'liveness'
   | 'availability'
+  | 'stable leader'
   | 'assertion'
   | 'classified errors'
   | 'one response'

@@ -28,6 +28,8 @@ const SLOW_SEEDS: ReadonlySet<string> = new Set([
   'membership 118090028',
   'lease 1',
   'damage 2',
+  'steady 2',
+  'steady 29',
   'full 711535',
   'disk 1609643112',
   'disk 7100853',
