@@ -393,6 +393,9 @@ export class Cluster implements ClusterHandle {
       onPortOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
       onDown: () => {
+        // Only the nodes of `serve` learn that a thread has ended. Others wait for their timeouts, as in the paper.
+        if (this.#entryPoint === 'server' && this.#stopPromise === undefined)
+          for (const other of this.#nodes) other.reportCrash(id);
         if (this.#options.transport === 'tcp') this.#announcePeers();
         for (const transport of this.#clients.values()) transport.detach(id);
       },

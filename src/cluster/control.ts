@@ -88,6 +88,8 @@ export interface WorkerControl {
    * Tells a node in a `loopback` network where its running peers listen. The node stops dialling peers that are not in the list.
    */
   setPeers(peers: readonly SocketPeer[]): void;
+  /** Tells the node that the thread of a peer has ended, which counts as a refused connection. */
+  reportCrash(peer: number): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;
   /** See `Node.readKeyspace`. */

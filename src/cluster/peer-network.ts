@@ -73,6 +73,8 @@ export class PeerNetwork {
       onReceive,
       onConnected: (peer) => this.#handleConnected(peer),
       onDisconnected,
+      // The end of a thread is reported by its supervisor instead (see `WorkerControl.reportCrash`).
+      onRefused: network.kind === 'sockets' ? (peer) => node.onRefused(peer) : undefined,
       isHelloAccepted: (peer) => node.isAccepted(peer),
       createDuplicateRejection: (peer, run) => node.createDuplicateRejection(peer, run),
       onUnauthenticated: (host, description) => node.recordRejectedConnection(host, description),

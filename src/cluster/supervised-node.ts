@@ -290,6 +290,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#worker?.call((control) => control.setPeers(peers)).catch(() => undefined);
   }
 
+  /** See `WorkerControl.reportCrash`. */
+  reportCrash(peer: number): void {
+    this.#worker?.call((control) => control.reportCrash(peer)).catch(() => undefined);
+  }
+
   attachClient(port: MessagePort): void {
     this.#worker?.call((control) => control.attachClient(transfer(port, [port]))).catch(() => undefined);
   }

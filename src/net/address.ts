@@ -85,6 +85,13 @@ const CONNECT_FAILURES: ReadonlyMap<string, string> = new Map([
   ['ETIMEDOUT', 'no answer'],
 ]);
 
+/** Returns whether a connection was refused. For a host name with several addresses, Node.js reports one error per address. */
+export function isConnectionRefused(error: unknown): boolean {
+  return error instanceof AggregateError
+    ? error.errors.some(isConnectionRefused)
+    : getErrorCode(error) === 'ECONNREFUSED';
+}
+
 /** Describes why a connection failed, following the error's causes. Returns undefined for any other kind of error. */
 export function describeConnectFailure(error: unknown): string | undefined {
   let current: unknown = error;

@@ -67,7 +67,7 @@ export class Candidate implements RoleState {
   }
 
   onTimeout(): void {
-    if (this.kind === 'preCandidate') this.#reportFailedPreVote();
+    if (this.kind === 'preCandidate' && this.#core.earlyElection === undefined) this.#reportFailedPreVote();
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'splitVote', term: this.#term });
   }
 

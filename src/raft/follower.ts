@@ -78,7 +78,32 @@ export class Follower implements RoleState {
   onTimeout(): void {
     const elapsedMs = Math.round(this.#core.nowMs - this.#leaderContactMs);
     const silentMs = Number.isFinite(elapsedMs) ? elapsedMs : undefined;
-    this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'electionTimeout', silentMs });
+    const from = this.#core.earlyElection?.leader;
+    this.#transitions.becomeCandidate(
+      this.#core.config.preVote,
+      from === undefined ? { kind: 'electionTimeout', silentMs } : { kind: 'leaderRefused', from },
+    );
+  }
+
+  /**
+   * Begins an early election, because the leader refuses connections. This follower grants pre-votes from now on, and soon asks
+   * for them itself. The voters ask in the order of their ids, one heartbeat interval apart, so that they do not split the vote.
+   * They keep asking for an election timeout, because the others may notice the refusal later.
+   *
+   * If the leader is alive, its next message undoes all this, and the followers that still hear from it reject the pre-vote.
+   */
+  suspectLeader(): void {
+    const core = this.#core;
+    const { config, leader, nowMs, deadlineMs } = core;
+    // Without pre-vote, a single false report would depose the leader.
+    if (!config.preVote || !core.rules.canForgetLeader(config)) return;
+    const rank = core.log.config.voters.filter((id) => id < core.id && id !== leader).length;
+    core.earlyElection = { leader, delayMs: (rank + 1) * config.heartbeatMs, untilMs: nowMs + config.electionMs };
+    core.leader = 0;
+    this.#leaderContactMs = -Infinity;
+    core.stickiness.forgetLeader();
+    core.resetElectionTimer();
+    core.deadlineMs = Math.min(core.deadlineMs, deadlineMs);
   }
 
   wake(reason: string): void {
@@ -97,6 +122,7 @@ export class Follower implements RoleState {
     const core = this.#core;
     core.leader = leader;
     this.#leaderContactMs = core.nowMs;
+    core.earlyElection = undefined;
     core.stickiness.recordLeaderContact(core.term, round, core.nowMs);
     // A message that the leader sent before it quiesced does not end quiescence.
     if (core.isQuiesced && round <= this.#quiesceRound) return;

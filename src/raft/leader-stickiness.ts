@@ -54,6 +54,11 @@ export class LeaderStickiness {
     this.#lastContactMs = nowMs;
   }
 
+  /** Ends the promise not to vote. See `Rules.canForgetLeader`. */
+  forgetLeader(): void {
+    this.#lastContactMs = -Infinity;
+  }
+
   /**
    * Records that this replica has begun `round` as the leader of `term`, or has received a message of that round. Unlike
    * {@link recordLeaderContact}, this does not make the replica withhold its vote for an election timeout.

@@ -207,6 +207,8 @@ export type Input =
   | { readonly kind: 'snapshotArrived'; readonly snapshot: ReceivedSnapshot }
   /** The host has sent a whole snapshot to `peer`, or has given up. */
   | { readonly kind: 'snapshotSent'; readonly peer: NodeId; readonly ok: boolean }
+  /** The connections to a peer have closed, and its address refuses a new one. The peer has probably ended, but it may be alive. */
+  | { readonly kind: 'connectionRefused'; readonly peer: NodeId }
   /** The connection to a peer broke, and the messages in flight are lost. */
   | { readonly kind: 'unreachable'; readonly peer: NodeId };
 

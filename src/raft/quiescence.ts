@@ -74,6 +74,7 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
       return 'election requested';
     case 'snapshotArrived':
       return 'a snapshot arrived';
+    case 'connectionRefused':
     case 'unreachable':
       return isLeader || input.peer === leader ? `the connection to n${input.peer} broke` : undefined;
     case 'tick':

@@ -6,6 +6,8 @@ import type { NodeId, Term } from './entry.ts';
 export type RoleCause =
   /** `silentMs` is the time since this follower last heard from a leader, or undefined if it never did. */
   | { readonly kind: 'electionTimeout'; readonly silentMs: number | undefined }
+  /** In an early election, the leader `from` has refused a connection, or this node has granted `from` its pre-vote. */
+  | { readonly kind: 'leaderRefused' | 'gaveWay'; readonly from: NodeId }
   /** The host asked for an election, as the first member of a new cluster does. */
   | { readonly kind: 'requested' }
   /** The leader `from` chose this node as its successor (thesis §3.10). */
@@ -42,6 +44,10 @@ export function explainCause(cause: RoleCause): string {
       return cause.silentMs === undefined
         ? 'no leader since the timer started'
         : `nothing from a leader for ${cause.silentMs} ms`;
+    case 'leaderRefused':
+      return `the leader n${cause.from} refuses connections`;
+    case 'gaveWay':
+      return `n${cause.from} campaigns, too`;
     case 'requested':
       return 'election requested';
     case 'transfer':

@@ -161,6 +161,16 @@ export const RULES = {
   lastLeaderContactMs: (state: { contactInCurrentRoleMs: number; contactInAnyRoleMs: number }): number =>
     Math.max(state.contactInCurrentRoleMs, state.contactInAnyRoleMs),
 
+  /**
+   * A follower may forget a leader that refuses connections, and vote at once, unless it has made a promise for lease reads.
+   *
+   * A refusal proves nothing: a firewall or a full backlog also refuses connections to a leader that still serves clients. Without
+   * leases, a false report costs at most an election, because neither commits nor ReadIndex depend on when a node votes. A lease
+   * depends on exactly that (thesis §6.4.1). If a majority voted early, a new leader could commit a write while the old leader still
+   * serves reads without it.
+   */
+  canForgetLeader: (state: { leaseReads: boolean }): boolean => !state.leaseReads,
+
   /** A lease is based only on rounds that began after the last transfer of leadership. */
   canBaseLeaseOnRound: (round: Round, transferRound: Round): boolean => round > transferRound,
 

@@ -7,8 +7,9 @@ import type { VoteRejection } from './messages.ts';
  * only finds out whether an election could be won, so that a node that was partitioned does not depose a healthy leader.
  *
  * @param leaderContactMs when this replica last had proof of a live leader
+ * @returns whether the request was granted
  */
-export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leaderContactMs: number): void {
+export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leaderContactMs: number): boolean {
   const rejection = findRejection(core, message, leaderContactMs);
   const granted = rejection === undefined;
   core.emitEvent({
@@ -25,13 +26,14 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leader
   if (message.isPreVote) {
     // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not know.
     core.send(message.from, { kind: 'voteReply', isPreVote: true, granted }, granted ? message.term : core.term);
-    return;
+    return granted;
   }
   if (granted) {
     core.setTerm(core.term, message.from);
     core.resetElectionTimer();
   }
   core.sendWhenDurable(message.from, { kind: 'voteReply', isPreVote: false, granted });
+  return granted;
 }
 
 function findRejection(

@@ -6,7 +6,7 @@ import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { parseSeeds } from '../../src/sim/fuzz/seeds.ts';
-import { type CorpusEntry, formatCorpusEntry, parseCorpus } from '../support/corpus.ts';
+import { type CorpusEntry, formatCorpusEntry, parseCorpus, replayEntry } from '../support/corpus.ts';
 import { chooseProfiles } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- corpus [options]
@@ -63,8 +63,8 @@ function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
 }
 
 /** Whether the entry no longer catches its mutant. */
-function isStale({ profile, seed, broken }: CorpusEntry): boolean {
-  return broken !== undefined && simulate(profile, { seed, mutantName: broken }).failure === undefined;
+function isStale(entry: CorpusEntry): boolean {
+  return entry.broken !== undefined && replayEntry(entry) === undefined;
 }
 
 /** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */

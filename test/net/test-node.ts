@@ -33,18 +33,20 @@ export class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly connectedPeers: number[] = [];
   readonly disconnectedPeers: number[];
+  readonly refusingPeers: number[];
   /** The reason for each connection that was rejected because it lacked the right secret. */
   readonly authFailures: string[];
   readonly transport: SocketTransport;
 
   private constructor(
     transport: SocketTransport,
-    records: Pick<TestNode, 'received' | 'connectedPeers' | 'disconnectedPeers' | 'authFailures'>,
+    records: Pick<TestNode, 'received' | 'connectedPeers' | 'disconnectedPeers' | 'refusingPeers' | 'authFailures'>,
   ) {
     this.transport = transport;
     this.received = records.received;
     this.connectedPeers = records.connectedPeers;
     this.disconnectedPeers = records.disconnectedPeers;
+    this.refusingPeers = records.refusingPeers;
     this.authFailures = records.authFailures;
   }
 
@@ -68,6 +70,7 @@ export class TestNode {
     const received: { readonly from: number; readonly envelope: Envelope }[] = [];
     const connectedPeers: number[] = [];
     const disconnectedPeers: number[] = [];
+    const refusingPeers: number[] = [];
     const authFailures: string[] = [];
     const transportRef: { transport?: SocketTransport } = {};
     const transport = await SocketTransport.listen({
@@ -92,12 +95,13 @@ export class TestNode {
         if (shouldSendHello) transportRef.transport?.send(id, [HELLO]);
       },
       onDisconnected: (id) => void disconnectedPeers.push(id),
+      onRefused: (id) => void refusingPeers.push(id),
       onReceive: (from, envelopes) => {
         for (const envelope of envelopes) received.push({ from, envelope });
       },
     });
     transportRef.transport = transport;
-    return new TestNode(transport, { received, connectedPeers, disconnectedPeers, authFailures });
+    return new TestNode(transport, { received, connectedPeers, disconnectedPeers, refusingPeers, authFailures });
   }
 }
 

@@ -70,6 +70,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     'ignores-the-lease-in-a-later-term',
     { script: 'lease/vote-is-withheld-after-term-change', detectedBy: 'linearizable read' },
   ],
+  ['trusts-a-refused-connection', { script: 'lease/vote-is-withheld-after-refusal', detectedBy: 'linearizable read' }],
   [
     'ignores-the-lease-after-restart',
     { script: 'lease/vote-is-withheld-after-restart', detectedBy: 'linearizable read' },

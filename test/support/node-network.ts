@@ -303,6 +303,16 @@ export class NodeNetwork {
     else this.#scheduler.pause(id, untilMs - this.nowMs);
   }
 
+  /** See {@link Scheduler.reportRefusal}. */
+  reportRefusal(id: NodeId, peer: NodeId): void {
+    this.#scheduler.reportRefusal(id, peer);
+  }
+
+  /** See {@link Scheduler.reconnect}. */
+  reconnect(a: NodeId, b: NodeId): void {
+    this.#scheduler.reconnect(a, b);
+  }
+
   /** Makes the current disk call of a node last until `untilMs`. Must be called during that call. */
   stall(id: NodeId, untilMs: number): void {
     this.host(id).stalledUntilMs = untilMs;

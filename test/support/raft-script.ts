@@ -18,6 +18,7 @@
  *   damage 2 after=3 reverted  the same, but the lost entries are replaced by those of the node's initial log
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
+ *   refused 2 1                n1 refuses a connection from n2
  *   sync 2 held|auto           held: writes wait for `persist 2 [count]`; auto: they persist at once;  fail 2  the disk fails
  *   exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
  *   client-waiting 2 on|off    a client waits at this node for entries to be applied
@@ -72,6 +73,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     exhausted: (args) => this.#step(args, { kind: 'exhaustion', isOutOfResources: args[1] === 'on' }),
     'client-waiting': (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
     unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
+    refused: (args) => this.#step(args, { kind: 'connectionRefused', peer: parseId(args[1]) }),
     compact: ([node, index]) => this.#cores.compact(parseId(node), Number(index)),
     damage: (args) => this.#damage(args),
     wipe: ([node]) => this.#cores.wipe(parseId(node)),

@@ -109,8 +109,8 @@ obeys-a-late-transfer leases-through-a-transfer | lease and transfer | thesis §
   A leadership transfer must not elect a new leader while the old one still serves reads under its lease.
 starts-the-lease-at-the-reply leases-for-two-timeouts ignores-clock-drift checks-the-lease-with-stale-time | lease expiry | thesis §6.4.1
   A lease ends one election timeout after its heartbeats were sent, less a margin for clock drift.
-ignores-the-lease-after-restart ignores-the-lease-in-a-later-term | no vote during a lease | thesis §6.4.1
-  A server that has answered a heartbeat grants no vote until an election timeout has passed, even after a restart or in a later term.
+ignores-the-lease-after-restart ignores-the-lease-in-a-later-term trusts-a-refused-connection | no vote during a lease | thesis §6.4.1
+  A server that has answered a heartbeat grants no vote until an election timeout has passed, even after a restart, a refused connection or a new term.
 leads-with-a-stalled-disk steps-down-when-all-disks-are-full | disk step-down | not in the paper
   A leader that cannot write to its disk steps down, provided that the other servers can write.
 stops-when-out-of-descriptors | waiting for resources | not in the paper

@@ -112,6 +112,9 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
   switch (cause.kind) {
     case 'electionTimeout':
       return createPlainText(`election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`);
+    case 'leaderRefused':
+    case 'gaveWay':
+      return undefined; // The demo holds no early elections.
     case 'requested':
       return createPlainText('starts the first election');
     case 'preVoteWon':

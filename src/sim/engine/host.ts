@@ -73,6 +73,8 @@ export type HostCall =
       readonly firesElectionTimer?: boolean;
       /** The peers that have connected or reconnected since the last turn. */
       readonly connectedPeers: readonly NodeId[];
+      /** The peers that have refused a connection since the last turn. */
+      readonly refusingPeers?: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
       readonly requests: readonly QueuedRequest[];
     }

@@ -72,6 +72,7 @@ export class ScheduledNode {
   inboxFrames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
   requests: QueuedRequest[] = [];
   readonly newlyConnectedPeers: Set<NodeId> = new Set();
+  readonly refusingPeers: NodeId[] = [];
   /** The ids of the requests to which the node has not responded yet. */
   readonly pendingRequestIds: Set<number> = new Set();
   /** Output that waits for a slow sync. */
@@ -93,6 +94,7 @@ export class ScheduledNode {
       this.inboxFrames.length > 0 ||
       this.requests.length > 0 ||
       this.newlyConnectedPeers.size > 0 ||
+      this.refusingPeers.length > 0 ||
       this.firesElectionTimer
     );
   }
@@ -122,7 +124,7 @@ export class ScheduledNode {
     this.requests = [];
     this.firesElectionTimer = false;
     const stalledMs = this.clock.read(atMs) - nowMs;
-    const input = { connectedPeers, frames, requests, firesElectionTimer };
+    const input = { connectedPeers, refusingPeers: this.refusingPeers.splice(0), frames, requests, firesElectionTimer };
     return { kind: 'turn', nowMs, clockRate: this.clock.rate, stalledMs, hasAllInput: true, ...input };
   }
 
@@ -146,6 +148,7 @@ export class ScheduledNode {
     this.inboxFrames = [];
     this.requests = [];
     this.newlyConnectedPeers.clear();
+    this.refusingPeers.length = 0;
     this.pendingRequestIds.clear();
     this.observation = undefined;
   }

@@ -347,6 +347,15 @@ export class Scheduler {
     this.#connect(one, other);
   }
 
+  /** Reports to a node that `peer` refuses connections. The report may be false. A crash alone is silent, and causes no report. */
+  reportRefusal(id: NodeId, peer: NodeId): void {
+    const node = this.node(id);
+    if (!node.isUp) return;
+    this.annotate(`n${peer} refuses a connection from n${id}`);
+    node.refusingPeers.push(peer);
+    this.#scheduleTurn(node);
+  }
+
   /** Delivers messages to a node now, without the network. */
   deliver(from: NodeId, to: NodeId, envelopes: readonly Envelope[]): void {
     const node = this.node(to);

@@ -177,6 +177,7 @@ export class SimNode {
     this.#clock = turn;
     if (turn.firesElectionTimer === true) node.fireElectionTimer(turn.nowMs);
     for (const peer of turn.connectedPeers) node.onConnected(peer);
+    for (const peer of turn.refusingPeers ?? []) node.onRefused(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES_CODEC.decode(bytes));
     for (const { id, request, options } of turn.requests) {
       this.#pendingRequestIds.add(id);

@@ -1,4 +1,5 @@
 /** Schedules and records the faults of a run. Fault injection is stopped before the recovery of the cluster is checked. */
+import { Random } from '../../lib/random.ts';
 
 /** A planned fault. Its details are generated when it is injected, by a random number generator that only this fault uses. */
 export interface PlannedFault<K extends string> {
@@ -6,6 +7,15 @@ export interface PlannedFault<K extends string> {
   readonly number: number;
   readonly atMs: number;
   readonly kind: K;
+}
+
+/** Adds reports of refused connections to a third of the runs. A separate random stream leaves the other faults as they are. */
+export function addRefusals<K extends string>(
+  faults: readonly PlannedFault<K>[],
+  seed: string,
+): readonly PlannedFault<K | 'refusals'>[] {
+  if (!new Random(`${seed}/refusals`).chance(1 / 3)) return faults;
+  return [...faults, { number: faults.length + 1, atMs: 0, kind: 'refusals' }];
 }
 
 /** A fault that was injected. Membership changes count as faults, too. */

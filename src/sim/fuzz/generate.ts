@@ -9,7 +9,7 @@ import { type RaftConfig, SERVER_TIMING, WITHOUT_EXTENSIONS, resolveRaftConfig }
 import type { NodeId } from '../../raft/entry.ts';
 import type { LsmOptions } from '../../storage/lsm/table-format.ts';
 import { computeClockDriftMax } from '../engine/clock.ts';
-import type { PlannedFault } from './fault-schedule.ts';
+import { type PlannedFault, addRefusals } from './fault-schedule.ts';
 import type { SimNodeSettings } from '../engine/host.ts';
 import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
@@ -53,7 +53,7 @@ const FAULT_KINDS = [
   'corruptSeveral',
 ] as const;
 
-export type FaultKind = (typeof FAULT_KINDS)[number];
+export type FaultKind = (typeof FAULT_KINDS)[number] | 'refusals';
 
 /** The ordinary adversity of the profile `steady`, which steady.ts implements. */
 const STEADY_FAULT_KINDS = ['slowDisk', 'pause', 'reconnect', 'expiry', 'snapshot', 'lists', 'burst'] as const;
@@ -227,7 +227,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     ),
     hasScans: random.chance(0.2),
     clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
-    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
+    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }, seedName),
   };
 }
 
@@ -367,17 +367,21 @@ function generateFaultyLinkQuality(baseQuality: LinkQuality, random: Random, ele
   };
 }
 
-function generateFaults(options: {
-  readonly faultPhaseMs: number;
-  readonly electionMs: number;
-  readonly random: Random;
-  readonly kinds: readonly FaultKind[];
-}): readonly PlannedFault<FaultKind>[] {
+function generateFaults(
+  options: {
+    readonly faultPhaseMs: number;
+    readonly electionMs: number;
+    readonly random: Random;
+    readonly kinds: readonly FaultKind[];
+  },
+  seedName: string,
+): readonly PlannedFault<FaultKind>[] {
   const { faultPhaseMs: phaseMs, electionMs, random, kinds } = options;
   if (kinds.length === 0) return [];
   const count = random.int(0, Math.floor(phaseMs / (electionMs * random.pick([0.5, 1, 4]))));
   const times = Array.from({ length: count }, () => random.fraction() * phaseMs).toSorted((a, b) => a - b);
-  return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
+  const faults = times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
+  return addRefusals(faults, seedName);
 }
 
 /** Generates the duration of a fault in milliseconds, from a fraction of an election timeout up to several timeouts. */

@@ -49,6 +49,7 @@ export class Nemesis {
       ...this.#createNodeFaults(),
       ...this.#createMemberFaults(),
       ...this.diskFaults.injectors,
+      refusals: (_, random) => this.#reportRefusals(random, random.pick([0, 0.05, 0.2])),
     };
   }
 
@@ -96,6 +97,16 @@ export class Nemesis {
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
       else this.diskFaults.cutPower(id, 'random');
     });
+  }
+
+  /** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
+  #reportRefusals(random: Random, falseChance: number): string {
+    const { plan, scheduler } = this.#target;
+    for (const peer of scheduler.nodes.filter(({ isUp }) => !isUp || random.chance(falseChance)))
+      for (const { id } of scheduler.nodes)
+        if (id !== peer.id && random.chance(0.7)) scheduler.reportRefusal(id, peer.id);
+    this.schedule.after((random.fraction() * plan.electionMs) / 2, () => this.#reportRefusals(random, falseChance));
+    return `report refused connections${falseChance > 0 ? ', some of them falsely' : ''}`;
   }
 
   /** Picks a node. The leader is preferred, because faults that affect the leader expose more bugs. */

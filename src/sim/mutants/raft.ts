@@ -215,6 +215,11 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A voter that learns of a later term votes at once, although the lease of the old leader may still be valid.',
     { lastLeaderContactMs: ({ contactInCurrentRoleMs }) => contactInCurrentRoleMs },
   ),
+  defineMutant(
+    'trusts-a-refused-connection',
+    'A voter votes at once when the leader refuses a connection, although the lease of that leader may still be valid.',
+    { canForgetLeader: () => true },
+  ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
   defineMutant(
     'ignores-the-lease-after-restart',

@@ -350,6 +350,9 @@ export class CoreCluster {
       // This message may change a leader's match index without producing output.
       if (message.kind === 'appendReply') node.mayHaveChangedSilently = true;
       this.#stability.recordMessage(node, message, nowMs, isOnlyInput, this.plan.raft.electionMs);
+    } else if (input.kind === 'connectionRefused') {
+      this.traceLine(() => `n${input.peer} refuses a connection from n${node.id}`);
+      if (input.peer === node.core.leader) this.#stability.recordRefusal(node);
     } else if (input.kind === 'persisted') {
       node.persistedSeq = Math.max(node.persistedSeq, input.seq);
       this.#stability.recordPersisted(node, input.seq);

@@ -41,9 +41,10 @@ type TransientFault =
   | 'replay on role change'
   | 'lower conflict hints';
 /** Faults that last for the whole run. `low conflict hints` is the lasting version of `lower conflict hints`. */
-type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low conflict hints';
+type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low conflict hints' | 'refusals';
 
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
+  refusals: (fault) => reportRefusals(fault, fault.random.pick([0, 0.05, 0.2])),
   'lossy links': ({ cluster, random }) => {
     const chance = random.fraction() * random.pick([0.02, 0.1, 0.3]);
     for (const link of cluster.network.links) link.lossChance += chance;
@@ -137,6 +138,15 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     return `nodes with a new role receive old messages for ${Math.round(durationMs)} ms`;
   },
 };
+
+/** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
+function reportRefusals(fault: FaultContext, falseChance: number): string {
+  const { cluster, random } = fault;
+  for (const { id: peer } of cluster.nodes.filter(({ raft }) => raft === undefined || random.chance(falseChance)))
+    for (const node of fault.pickNodes(0.7)) cluster.enqueueInput(node, { kind: 'connectionRefused', peer });
+  fault.after((random.fraction() * fault.electionMs) / 2, () => reportRefusals(fault, falseChance));
+  return `report refused connections${falseChance > 0 ? ', some of them falsely' : ''}`;
+}
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
 function degradeLinks(

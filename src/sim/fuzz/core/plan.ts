@@ -77,7 +77,8 @@ export type CoreFaultKind =
   | (typeof WHOLE_RUN_FAULTS)[number]
   | (typeof TRANSIENT_FAULTS)[number]
   | (typeof REAL_LOG_FAULTS)[number]
-  | 'member churn';
+  | 'member churn'
+  | 'refusals';
 
 /** The settings of the Raft cores. Omitted settings have their default values. */
 export type CoreSettings = NonNullable<RaftOptions['config']> & {

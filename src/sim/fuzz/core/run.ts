@@ -1,7 +1,7 @@
 /** Runs one fuzzer seed on Raft cores with simulated disks, links and clocks. */
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
-import { FaultSchedule } from '../fault-schedule.ts';
+import { FaultSchedule, addRefusals } from '../fault-schedule.ts';
 import { mutantRegistry } from '../../mutants/index.ts';
 import { type CoreProfile, type RunOptions, type RunResult, executeRun } from '../report.ts';
 import { Clients } from './clients.ts';
@@ -23,10 +23,10 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
 
 /** Runs one seed of a profile that has only cores. Half a minute of virtual time takes tens of real milliseconds. */
 export function runCores(profile: CoreProfile, options: RunOptions): RunResult {
-  if (profile === 'log') return runPlan(profile, generateLogPlan(options.seed), options);
-  const plan = generateCorePlan(options.seed, `${profile}/${options.seed}`);
+  const { seed } = options;
+  const plan = profile === 'log' ? generateLogPlan(seed) : generateCorePlan(seed, `${profile}/${seed}`);
   const raft = profile === 'paper-core' ? { ...plan.raft, ...WITHOUT_EXTENSIONS } : plan.raft;
-  return runPlan(profile, { ...plan, raft }, options);
+  return runPlan(profile, { ...plan, raft, faults: addRefusals(plan.faults, plan.seedPrefix) }, options);
 }
 
 /** Runs a plan, which may be generated from a seed or modified by the caller. */

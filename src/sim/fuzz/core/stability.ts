@@ -92,6 +92,11 @@ export class StabilityChecker {
     }
   }
 
+  /** Records that a node's leader has refused a connection. Whether the node may now vote is a matter of safety alone. */
+  recordRefusal(node: Replica): void {
+    this.#getContact(node.id).leaderContactMs = -Infinity;
+  }
+
   recordEvent(node: Replica, event: Event, nowMs: number): void {
     const contact = this.#getContact(node.id);
     if (event.kind === 'role') {
