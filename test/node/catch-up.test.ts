@@ -91,5 +91,5 @@ test('a follower shows an entry only after writing it, even if the other nodes h
   solo.deliverRaft(2, { ...APPEND, prev, entries: createPutEntries(1, 2, 2), commit: 2 });
   solo.deliverRaft(2, { ...request, kind: 'readReply', index: 1 });
   solo.runTurns();
-  expect(shown).toMatchObject([{ durable: 2 }]);
+  expect(shown).toMatchObject([{ applied: 1, durable: 1 }]);
 });
