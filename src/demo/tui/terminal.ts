@@ -121,7 +121,7 @@ class AlternateScreen {
         if (this.#suspension === undefined) this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE);
       });
       for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
-        this.#listen(process, signal, () => clearTimeout(this.#suspendTimer));
+        this.#listen(process, signal, () => this.#cancelSuspension());
       // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away from Ink.
       stdin.pause();
       // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.
@@ -148,7 +148,7 @@ class AlternateScreen {
   /** Restores the terminal, and removes all listeners. */
   close(): void {
     this.#restoreTerminal();
-    clearTimeout(this.#suspendTimer);
+    this.#cancelSuspension();
     if (this.#suspension !== undefined) {
       process.stdout.write = this.#suspension.write;
       // Reading what the user types for the shell would stop the process (SIGTTIN) while it shuts down.
@@ -194,7 +194,18 @@ class AlternateScreen {
     };
     // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled SIGTERM.
     if (!isInBackground()) return resume();
-    this.#suspendTimer = setTimeout(() => (isInBackground() ? this.#suspend(pid) : resume()), BACKGROUND_MS);
+    const suspendOrResume = (): void => {
+      if (this.#suspendTimer === undefined) return;
+      if (isInBackground()) this.#suspend(pid);
+      else resume();
+    };
+    // On a busy machine, the timer can be due before the event loop has looked for signals. It does so before it runs immediates.
+    this.#suspendTimer = setTimeout(() => setImmediate(suspendOrResume), BACKGROUND_MS);
+  }
+
+  #cancelSuspension(): void {
+    clearTimeout(this.#suspendTimer);
+    this.#suspendTimer = undefined;
   }
 
   #exitWithError(error: unknown): never {

@@ -10,14 +10,14 @@ import { BIN } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { openPty, type Pty, pollScreen } from '../../support/pty.ts';
 
-const POLL_OPTIONS = { timeout: 20_000, interval: 100 };
+const POLL_OPTIONS = { timeout: 45_000, interval: 100 };
 
 let pty: Pty;
 let folder = '';
 
 /**
  * This script is preloaded into the demo. It writes the process id and the exit code to files, prints on SIGURG, and throws on
- * SIGUSR2.
+ * SIGUSR2. After a suspension, it blocks for a moment, as a busy machine would.
  */
 const PRELOAD_SCRIPT = `
   const { writeFileSync } = require('node:fs');
@@ -25,6 +25,11 @@ const PRELOAD_SCRIPT = `
     writeFileSync(__dirname + '/pid', String(process.pid));
     process.on('exit', (code) => writeFileSync(__dirname + '/code', String(code)));
     process.on('SIGURG', () => { console.log('stray line'); process.stderr.write('stray warning\\n'); });
+    const { kill } = process;
+    process.kill = (pid, signal) => {
+      if (signal === 'SIGTSTP') queueMicrotask(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300));
+      return kill(pid, signal);
+    };
     process.on('SIGUSR2', () => { throw new Error('thrown on request'); });
   }`;
 
