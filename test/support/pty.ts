@@ -9,7 +9,8 @@ export const PROMPT = 'ready$';
 /** `npm_command` is removed because the tests may run under npx, while a user's shell does not. */
 const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --norc --noprofile`;
 const SIZE = { columns: 120, rows: 40 };
-const TIMEOUT_MS = 15_000;
+/** Beside the other long tests on two cores, the demo has needed 15 s to start its threads. */
+const TIMEOUT_MS = 45_000;
 /** Polling is infrequent because each poll spawns tmux, and spawning is slow when the test process uses much memory. */
 const POLL_MS = 200;
 
