@@ -51,8 +51,6 @@ interface Peer {
   knowsOurBootId: boolean;
   /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
-  /** Counts the connections to this peer. */
-  connectionNumber: number;
   /** The time at which the next hello is due if the handshake is incomplete, and the interval after that. */
   nextHelloMs: number;
   helloIntervalMs: number;
@@ -159,7 +157,7 @@ export class Handshakes {
   /** Restarts the handshake after a peer has connected or reconnected. The peer does the same. */
   onConnected(id: NodeId): void {
     if (id === this.#options.id) return;
-    this.#resetPeer(id, this.#peers.get(id)?.addedAtIndex).connectionNumber += 1;
+    this.#resetPeer(id, this.#peers.get(id)?.addedAtIndex);
   }
 
   /**
@@ -182,11 +180,6 @@ export class Handshakes {
 
   get handshakenPeers(): readonly NodeId[] {
     return [...this.#peers.keys()].filter((id) => this.isHandshakeComplete(id));
-  }
-
-  /** Returns the number of the current connection to this peer. */
-  getConnectionNumber(id: NodeId): number {
-    return this.#peers.get(id)?.connectionNumber ?? 0;
   }
 
   /** Returns whether messages from this peer are accepted. */
@@ -487,7 +480,6 @@ export class Handshakes {
       hasAcceptedOurHello: false,
       knowsOurBootId: previousPeer?.knowsOurBootId ?? false,
       hello: previousPeer?.hello,
-      connectionNumber: previousPeer?.connectionNumber ?? 0,
       nextHelloMs: -Infinity,
       helloIntervalMs: this.#options.heartbeatMs,
       helloAttempts: 0,

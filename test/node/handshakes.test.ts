@@ -162,11 +162,9 @@ describe('Handshakes', () => {
   test('restarts the handshake on a new connection', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
-    const previousNumber = handshakes.getConnectionNumber(2);
     handshakes.onConnected(2);
     expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.takeDuePeers(0)).toEqual([3, 2]);
-    expect(handshakes.getConnectionNumber(2)).not.toBe(previousNumber);
   });
 
   test('sets isNew only when the reason for a rejection changes, however often the peer reconnects', () => {

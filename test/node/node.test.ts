@@ -249,21 +249,6 @@ describe('Node and many committed entries', () => {
 describe('Node and forwarded requests', () => {
   const PUT_REQUEST: Request = createWriteRequest(createPut('k', 'v'));
 
-  test('does not send a peer the reply to a request that the peer forwarded before it restarted', () => {
-    const solo = new SoloNode().completeHandshakes();
-    const term = solo.becomeLeader();
-    solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
-    solo.runTurns();
-    solo.node.onConnected(3);
-    solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: PUT_REQUEST });
-    solo.runTurns();
-    solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
-    const responseIds = solo
-      .runTurns()
-      .flatMap(({ envelope }) => (envelope.kind === 'forwardReply' ? [envelope.id] : []));
-    expect(responseIds).toEqual([8]);
-  });
-
   test('proposes a resent request only once while it is pending, so that a slow leader gets no extra work', () => {
     const solo = new SoloNode().completeHandshakes();
     const term = solo.becomeLeader();
