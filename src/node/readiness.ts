@@ -1,6 +1,7 @@
 /** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
 import type { StateMachine } from '../kv/state-machine.ts';
 import { type ErrorReply, type Reply, createErrorReply } from '../net/protocol.ts';
+import { computeResendMs } from '../raft/config.ts';
 import { listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { CatchUp } from './catch-up.ts';
@@ -8,12 +9,6 @@ import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
-
-/**
- * The time within which the leader must respond and this node must catch up. It is short so that a health check receives the
- * reason why the node is not ready before the check itself times out.
- */
-const READY_TIMEOUT_MS = 500;
 
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
@@ -27,6 +22,7 @@ interface ReadinessContext extends ExclusionContext {
 }
 
 interface ReadyCheckContext extends ReadinessContext {
+  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
   readonly machine: Pick<StateMachine, 'appliedIndex'>;
   readonly requests: Pick<RequestTracker, 'submit'>;
 }
@@ -38,7 +34,9 @@ interface ReadyCheckContext extends ReadinessContext {
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
   if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
-  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_TIMEOUT_MS }, (reply) => {
+  // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail it.
+  const timeoutMs = computeResendMs(node.options.raft);
+  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs }, (reply) => {
     const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
     const reason = findNotReadyReason(node) ?? lagMessage;

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import type { Reply } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { READ_NEWEST_REVISION } from '../../src/node/requests.ts';
+import { SERVER_TIMING } from '../../src/raft/config.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { SoloNode, createHello } from './solo.ts';
 
@@ -42,6 +43,16 @@ test('a member of a healthy cluster is ready, and has applied everything that wa
       throw new Error(`Unexpected replies: ${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
+});
+
+test('the nodes of a server stay ready while a round trip takes 800 ms', () => {
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
+  cluster.run(500);
+  for (const id of [2, 3]) {
+    cluster.link(1, id, { latencyMsMin: 400 });
+    cluster.link(id, 1, { latencyMsMin: 400 });
+  }
+  for (const id of [1, 2, 3]) expect(cluster.submitAndWait(id, READINESS_CHECK)).toMatchObject({ kind: 'ok' });
 });
 
 test('a partitioned leader or follower is not ready until the partition heals', () => {
