@@ -25,6 +25,7 @@ import type { Rules } from './rules.ts';
 interface StickinessContext {
   readonly config: RaftConfig;
   readonly rules: Rules;
+  readonly isOnlyVoter: boolean;
   /** The time of the current step. */
   readonly nowMs: number;
 }
@@ -41,11 +42,13 @@ export class LeaderStickiness {
 
   /** @param isFirstStart whether this node has never run before */
   constructor(core: StickinessContext, isFirstStart: boolean) {
-    const { rules, nowMs, config } = core;
+    const { rules, nowMs, config, isOnlyVoter } = core;
     const { electionMs, leaseReads } = config;
     this.#core = core;
     this.#startedMs = nowMs;
-    this.#noVoteUntilMs = leaseReads ? rules.noVoteUntilAfterRestart({ isFirstStart, nowMs, electionMs }) : -Infinity;
+    this.#noVoteUntilMs = leaseReads
+      ? rules.noVoteUntilAfterRestart({ isFirstStart, isOnlyVoter, nowMs, electionMs })
+      : -Infinity;
   }
 
   /** Records a message that the leader of `term` sent in `round`. */

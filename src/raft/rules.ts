@@ -185,10 +185,15 @@ export const RULES = {
 
   /**
    * Returns when a restarted node may vote. It waits an election timeout, because it may have heard from a leader just before the
-   * restart, and that leader's lease may still be valid. A node that has never run before need not wait.
+   * restart, and that leader's lease may still be valid. A node that has never run before need not wait. Nor need the only voter
+   * of a committed configuration, because any other leader stepped down when it committed that configuration.
    */
-  noVoteUntilAfterRestart: (state: { isFirstStart: boolean; nowMs: number; electionMs: number }): number =>
-    state.isFirstStart ? -Infinity : state.nowMs + state.electionMs,
+  noVoteUntilAfterRestart: (state: {
+    isFirstStart: boolean;
+    isOnlyVoter: boolean;
+    nowMs: number;
+    electionMs: number;
+  }): number => (state.isFirstStart || state.isOnlyVoter ? -Infinity : state.nowMs + state.electionMs),
 
   /** After a restart only the snapshot counts as applied, since later entries may be uncommitted (Figure 2, "volatile state"). */
   appliedAfterRestart: (snapshotIndex: LogIndex, _lastIndex: LogIndex): LogIndex => snapshotIndex,

@@ -206,3 +206,17 @@ describe('the only initial member of a cluster that has since grown, after losin
     expect(() => network.start(1)).toThrow(/^Cannot open "data", whose data contradict those of other nodes/);
   });
 });
+
+test.each([
+  [1, true],
+  [2, false],
+])('with lease reads, %i restarted voters elect a leader within the election timeout: %s', (nodes, isElected) => {
+  const network = new NodeNetwork({ nodes, seed: 1, raft: { ...SERVER_TIMING, leaseReads: true } });
+  network.runUntilElected();
+  network.run(network.nowMs + 500);
+  const ids = network.upHosts.map(({ id }) => id);
+  for (const id of ids) network.crash(id);
+  for (const id of ids) network.start(id);
+  network.run(network.nowMs + SERVER_TIMING.electionMs - 50);
+  expect(network.leader !== undefined).toBe(isElected);
+});
