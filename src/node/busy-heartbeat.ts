@@ -1,10 +1,10 @@
 /**
  * Sends heartbeats during long synchronous work that the node can neither postpone nor split. For example, one entry may delete
- * all keys, and a snapshot first serializes all leases and sessions. Without heartbeats, the followers of a busy leader would
- * start an election.
+ * all keys, and completing a snapshot or a log segment takes several syncs in a row. Without heartbeats, the followers of a busy
+ * leader would start an election, and the leader of busy followers would step down.
  *
- * This module also tells the Raft core how long the work took. Otherwise the leader would step down after the work, because its
- * followers are then busy with the same entry and do not respond.
+ * This module also tells the Raft core how long a computation took, because the followers are then busy with the same entry, and
+ * may be unable to respond for as long.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -14,9 +14,9 @@ import type { Outbox } from './outbox.ts';
 interface BusyHeartbeatContext {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'raft'>;
-  readonly raft: Pick<Raft, 'keepAliveHeartbeats' | 'step'>;
+  readonly raft: Pick<Raft, 'keepAliveHeartbeats' | 'isLeader' | 'deadlineMs' | 'step'>;
   readonly outbox: Pick<Outbox, 'add' | 'flush'>;
-  /** The time at which the current turn (one iteration of the node's event loop) began. */
+  /** The time that the Raft core was last told. */
   readonly nowMs: number;
 }
 
@@ -24,6 +24,8 @@ export class BusyHeartbeat {
   readonly #node: BusyHeartbeatContext;
   /** The time at which `sendHeartbeats` last sent heartbeats. */
   #lastSentMs = -Infinity;
+  /** The time at which the current turn (one iteration of the node's event loop) began. Between turns, nothing is sent. */
+  turnStartMs: number | undefined;
 
   constructor(node: BusyHeartbeatContext) {
     this.#node = node;
@@ -34,13 +36,15 @@ export class BusyHeartbeat {
   }
 
   /**
-   * Call this every few milliseconds during long work. The heartbeats of a leader carry its commit index, so that the followers
-   * apply the same entries in parallel with the leader.
+   * Call this before every sync, and every few milliseconds during long work. The heartbeats of a leader carry its commit index,
+   * so that the followers apply the same entries in parallel with the leader.
    */
   sendHeartbeats(): void {
-    const { env, raft, outbox, nowMs: turnMs } = this.#node;
+    if (this.turnStartMs === undefined) return;
+    const { env, raft, outbox } = this.#node;
     const nowMs = env.nowMs();
-    if (nowMs < Math.max(this.#lastSentMs, turnMs) + this.#heartbeatMs) return;
+    const dueMs = raft.isLeader ? raft.deadlineMs : this.turnStartMs + this.#heartbeatMs;
+    if (nowMs < Math.max(dueMs, this.#lastSentMs + this.#heartbeatMs)) return;
     this.#lastSentMs = nowMs;
     for (const message of raft.keepAliveHeartbeats) outbox.add(message.to, { kind: 'raft', message });
     outbox.flush();

@@ -1,10 +1,18 @@
 /** A follower appends the leader's entries, acknowledges them once durable, and campaigns after a timeout (§5.2, §5.3). */
 import { unreachable } from '../lib/assert.ts';
-import type { Core, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
+import {
+  type Core,
+  type MessageBody,
+  type MessageOf,
+  type RoleMessage,
+  type RoleState,
+  type Transitions,
+  withHeader,
+} from './core.ts';
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { FollowerReads } from './follower-reads.ts';
 import { decodeConfig, describeConfig, listMembers } from './membership.ts';
-import type { Round, ReceivedSnapshot } from './messages.ts';
+import type { Message, Round, ReceivedSnapshot } from './messages.ts';
 
 const NOT_CONSECUTIVE = 'the entries have invalid indexes or terms';
 
@@ -27,6 +35,17 @@ export class Follower implements RoleState {
   /** When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as alive. */
   get leaderContactMs(): number {
     return this.#core.isQuiesced ? this.#core.nowMs : this.#leaderContactMs;
+  }
+
+  /** A reply that only tells the leader that this follower is alive. It acknowledges no round, so no read or lease rests on it. */
+  get keepAlives(): readonly Message[] {
+    const { id, leader, term, config } = this.#core;
+    return leader === 0 || !config.checkQuorum ? [] : [withHeader(this.#createHeartbeatReply(0), id, leader, term)];
+  }
+
+  #createHeartbeatReply(round: Round): MessageBody {
+    const reply = { kind: 'heartbeatReply', round } as const;
+    return this.#core.isOutOfResources ? { ...reply, isOutOfResources: true } : reply;
   }
 
   receive(message: RoleMessage): void {
@@ -142,8 +161,7 @@ export class Follower implements RoleState {
     if (message.quiesce === true && this.#canQuiesce(commit)) return this.#quiesce(round);
     // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
     // §6.4).
-    const reply = { kind: 'heartbeatReply', round } as const;
-    core.replyToLeader(from, core.isOutOfResources ? { ...reply, isOutOfResources: true } : reply);
+    core.replyToLeader(from, this.#createHeartbeatReply(round));
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.resendRequests();
   }

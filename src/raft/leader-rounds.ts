@@ -8,6 +8,7 @@ import type { LogIndex, NodeId } from './entry.ts';
 import { READS_MAX } from './follower-reads.ts';
 import type { ReadMode, Round } from './messages.ts';
 import { type Progress, getProgress } from './progress.ts';
+import { computeQuorumValue } from './quorum.ts';
 
 /**
  * The maximum number of rounds that no majority has acknowledged yet. At this limit, reads do not begin a new round, but wait for
@@ -72,7 +73,18 @@ export class LeaderRounds {
 
   /** Tells check-quorum not to expect replies before `untilMs`. See the `busy` input in messages.ts. */
   extendGracePeriod(untilMs: number): void {
-    this.#graceUntilMs = untilMs;
+    this.#graceUntilMs = Math.max(this.#graceUntilMs, untilMs);
+  }
+
+  /**
+   * Handles a follower that is alive, but too busy to read the newest round. Check-quorum then counts from the time at which a
+   * majority last sent any reply.
+   */
+  excuseBusyFollowers(): void {
+    const { quorums, id, nowMs } = this.#core;
+    const getReplyMs = (voter: NodeId): number =>
+      voter === id ? nowMs : getProgress(this.#progress, voter).lastReplyMs;
+    this.extendGracePeriod(computeQuorumValue(quorums, getReplyMs));
   }
 
   /**

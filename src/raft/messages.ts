@@ -113,7 +113,10 @@ export type Message = Header &
         readonly round: Round;
         readonly quiesce?: true;
       }
-    /** `isOutOfResources` means that the follower cannot write because it has run out of a resource, such as disk space. */
+    /**
+     * `round` is 0 in the reply to a message of an earlier term, and in the unrequested reply of a busy follower.
+     * `isOutOfResources` means that the follower cannot write because it has run out of a resource, such as disk space.
+     */
     | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly isOutOfResources?: true }
     /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }

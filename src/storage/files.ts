@@ -115,6 +115,34 @@ export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
   }
 }
 
+/**
+ * Wraps a file system so that `intercept` runs in place of every sync, of a file or a directory. It receives the real sync, and
+ * the path of the file, which is undefined for a directory.
+ */
+export function interceptSyncs(fs: FileSystem, intercept: (sync: () => void, filePath?: string) => void): FileSystem {
+  return {
+    open: (path, mode) => {
+      const file = fs.open(path, mode);
+      if (mode === 'read') return file;
+      return {
+        write: (bytes, offset) => file.write(bytes, offset),
+        read: (offset, length, buffer) => file.read(offset, length, buffer),
+        size: () => file.size(),
+        truncate: (size) => file.truncate(size),
+        sync: () => intercept(() => file.sync(), path),
+        close: () => file.close(),
+      };
+    },
+    exists: (path) => fs.exists(path),
+    list: (directory) => fs.list(directory),
+    makeDirectory: (path) => fs.makeDirectory(path),
+    rename: (from, to) => fs.rename(from, to),
+    remove: (path) => fs.remove(path),
+    freeBytes: (path) => fs.freeBytes(path),
+    syncDirectory: (path) => intercept(() => fs.syncDirectory(path)),
+  };
+}
+
 /** Returns the free space on the disk of a directory, or Infinity if the file system does not report it. */
 export function readFreeBytes(fs: FileSystem, directory: string): number {
   try {

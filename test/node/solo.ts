@@ -34,6 +34,8 @@ export class SoloNode {
   nowMs = 0;
   /** Whether the node has requested another turn of its event loop. */
   wantsTurn = false;
+  /** The time at which the node last sent anything to node 2. */
+  lastSentMs = 0;
   #outbox: { readonly to: number; readonly envelope: Envelope }[] = [];
   #engineKind: EngineKind = 'memory';
 
@@ -60,6 +62,7 @@ export class SoloNode {
         fs: options.wrappedFs ?? this.fs,
         transport: {
           send: (to, envelopes) => {
+            if (to === 2) this.lastSentMs = this.nowMs;
             for (const envelope of envelopes) this.#outbox.push({ to, envelope });
           },
         },

@@ -6,7 +6,8 @@
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
-import type { File, FileSystem } from '../../storage/fs.ts';
+import { interceptSyncs } from '../../storage/files.ts';
+import type { FileSystem } from '../../storage/fs.ts';
 import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
@@ -50,7 +51,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'directory-without-sync',
     'A new file is synced, but not its directory, so that a power cut removes the file.',
-    { wrapFileSystem: (fs) => ({ ...createPassthrough(fs), syncDirectory: () => undefined }) },
+    { wrapFileSystem: (fs) => interceptSyncs(fs, (sync, path) => (path === undefined ? undefined : sync())) },
   ),
   // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are written
   // from there.
@@ -103,7 +104,7 @@ function withoutSession(request: LeaderRequest): LeaderRequest {
 /** Wraps a file system so that a log segment ends at its first damaged record. */
 function withTruncationAtDamage(fs: FileSystem): FileSystem {
   return {
-    ...createPassthrough(fs),
+    ...interceptSyncs(fs, (sync) => sync()),
     open: (path, mode) => {
       const segmentNumber = parseSegmentNumber(getFileName(path));
       if (segmentNumber !== undefined && mode === 'read') truncateAtDamage(fs, path, segmentNumber);
@@ -130,35 +131,5 @@ function truncateAtDamage(fs: FileSystem, path: string, segmentNumber: number): 
 
 /** Wraps a file system so that it ignores syncs of the files selected by `shouldSkipSync`. */
 function withoutFileSync(fs: FileSystem, shouldSkipSync: (path: string) => boolean): FileSystem {
-  return {
-    ...createPassthrough(fs),
-    open: (path, mode) => {
-      const file = fs.open(path, mode);
-      return shouldSkipSync(path) ? withoutSync(file) : file;
-    },
-  };
-}
-
-function createPassthrough(fs: FileSystem): FileSystem {
-  return {
-    open: (path, mode) => fs.open(path, mode),
-    exists: (path) => fs.exists(path),
-    list: (directory) => fs.list(directory),
-    makeDirectory: (path) => fs.makeDirectory(path),
-    rename: (from, to) => fs.rename(from, to),
-    remove: (path) => fs.remove(path),
-    freeBytes: (path) => fs.freeBytes(path),
-    syncDirectory: (path) => fs.syncDirectory(path),
-  };
-}
-
-function withoutSync(file: File): File {
-  return {
-    write: (bytes, offset) => file.write(bytes, offset),
-    read: (offset, length) => file.read(offset, length),
-    size: () => file.size(),
-    truncate: (size) => file.truncate(size),
-    sync: () => undefined,
-    close: () => file.close(),
-  };
+  return interceptSyncs(fs, (sync, path) => (path !== undefined && shouldSkipSync(path) ? undefined : sync()));
 }

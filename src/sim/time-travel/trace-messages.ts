@@ -22,6 +22,7 @@ const NOTES = {
     'The leader is transferring leadership to this candidate (thesis §3.10), so a server may vote although it has just heard from that leader.',
   heartbeat:
     'In Figure 2 a heartbeat is an AppendEntries without entries. Here it also leaves out prevLogIndex and prevLogTerm, so leaderCommit is at most the follower’s matchIndex.',
+  keepAlive: 'Not in the paper: a follower that is too busy to read heartbeats tells the leader that it is alive.',
   noOp: 'A new leader appends a no-op entry, so that it can commit an entry of its own term (§8).',
   probe: 'This AppendEntries has no entries: the leader only looks for the last index at which the two logs match.',
   pipeline:
@@ -57,15 +58,15 @@ export function describeEntry(entry: Entry): LogEntry {
 /**
  * Describes a message, or returns undefined for handshakes and other housekeeping.
  *
- * @param sender the sending node, whose term is used for a message that has none
+ * @param sender the sending node, whose term is used for a message that has none, and the leader that it follows
  */
 export function describeEnvelope(
   envelope: Envelope,
-  sender: { readonly id: number; readonly term: number },
+  sender: { readonly id: number; readonly term: number; readonly leader: number },
 ): MessageContent | undefined {
   switch (envelope.kind) {
     case 'raft':
-      return describeRaftMessage(envelope.message);
+      return describeRaftMessage(envelope.message, sender.leader);
     case 'snapshotPart': {
       const { term, position, offset, bytes, totalBytes } = envelope;
       const lastIncluded = { lastIncludedIndex: position.index, lastIncludedTerm: position.term };
@@ -112,7 +113,7 @@ export function describeEnvelope(
   }
 }
 
-function describeRaftMessage(message: RaftMessage): MessageContent {
+function describeRaftMessage(message: RaftMessage, senderLeader: number): MessageContent {
   const [term, sender] = [message.term, `n${message.from}`];
   switch (message.kind) {
     case 'vote': {
@@ -159,6 +160,8 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
       return createContent('heartbeat', 'request', term, fields, NOTES.heartbeat);
     }
     case 'heartbeatReply':
+      if (message.round === 0 && message.to === senderLeader)
+        return createExtensionContent('Keep-alive', 'accepted', term, NOTES.keepAlive, { term });
       // The Raft core rejects an AppendEntries of an earlier term by sending a reply with heartbeat round 0.
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
       return createContent('heartbeat', 'accepted', term, { success: true });

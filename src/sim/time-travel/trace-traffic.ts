@@ -91,10 +91,8 @@ export class MessageTracer {
   #describe({ from, to, envelope }: InFlightMessage, dueMs: number | undefined): Message | undefined {
     let message = this.#messages.get(envelope);
     if (message === undefined) {
-      const content = describeEnvelope(envelope, {
-        id: from,
-        term: this.#scheduler.node(from).observation?.raft.term ?? 0,
-      });
+      const { term = 0, leader = 0 } = this.#scheduler.node(from).observation?.raft ?? {};
+      const content = describeEnvelope(envelope, { id: from, term, leader });
       if (content === undefined) return undefined;
       const original = envelope.kind === 'raft' ? envelope.message : envelope;
       const sentMs = this.#sentMs.get(original) ?? this.#scheduler.nowMs;

@@ -317,7 +317,8 @@ export class VirtualCluster implements InteractiveCluster {
       throw new OxideError('bad_request', 'No such message is in flight');
     this.#run.perform({ kind: 'message', action, selector });
     for (const { from, to, envelope } of selectedMessages) {
-      const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
+      const leader = this.#run.scheduler.node(from).observation?.raft.leader ?? 0;
+      const name = describeEnvelope(envelope, { id: from, term: 0, leader })?.name;
       if (name === undefined) continue;
       const text = `${MESSAGE_EVENT_TEXTS[action]} n${to}: ${name}`;
       this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: action, text });

@@ -18,6 +18,7 @@ test.each([
   ['membership', 2],
   ['lease', 2],
   ['damage', 2],
+  ['steady', 2],
 ] as const)(
   `finds no violation: profile %s, %i seeds from ${FIRST_SEED} on`,
   { timeout: 120_000 },
