@@ -2,7 +2,7 @@
  * The session (thesis §6.3) that a node uses on behalf of clients that have none. The store applies each write of a session only
  * once, so the node can retry writes that were in flight when a leader crashed.
  */
-import { addSession, decodeCommand, encodeCommand, readSessionId } from '../kv/command-codec.ts';
+import { addSession, decodeCommand, encodeCommand, isOpenSessionCommand, readSessionId } from '../kv/command-codec.ts';
 import { defined } from '../lib/assert.ts';
 import { Deque } from '../lib/deque.ts';
 import {
@@ -37,8 +37,8 @@ const OPEN_PROXY_SESSION: WriteRequest = {
  * Returns whether a command opens a node's proxy session. The id in the command is only a placeholder, which the leader replaces.
  */
 export function opensProxySession(bytes: Uint8Array): boolean {
-  const command = decodeCommand(bytes);
-  return command.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
+  const command = isOpenSessionCommand(bytes) ? decodeCommand(bytes) : undefined;
+  return command?.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
 }
 
 /** Returns whether a request is a write in a node's proxy session. Only nodes may send such a request. */
@@ -70,6 +70,11 @@ export class ProxySession {
   constructor(submit: Submit, openRequest: WriteRequest = OPEN_PROXY_SESSION) {
     this.#openRequest = openRequest;
     this.#submitToNode = submit;
+  }
+
+  /** Whether the session is open, and writes wait for a free sequence number. */
+  get isFull(): boolean {
+    return this.#session !== undefined && this.#waitingWrites.length > 0;
   }
 
   /** Submits a write that has no session. */

@@ -7,7 +7,9 @@ import { describe, expect, test } from 'vitest';
 import type { LeaderHint, WriteRequest } from '../../src/net/protocol.ts';
 import { BackPressure } from '../../src/node/back-pressure.ts';
 import { RequestFixture } from './request-fixture.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { at } from '../../src/lib/assert.ts';
+import { createWriteRequest, decodeWriteOperation } from '../../src/net/request-kinds.ts';
+import { NODE_SESSION_ID_MIN } from '../../src/net/session.ts';
 import { createGetRequest } from '../support/requests.ts';
 
 const PUT_REQUEST: WriteRequest = createWriteRequest(createPut('k', 'v'));
@@ -182,6 +184,28 @@ describe('RequestTracker under back-pressure', () => {
     const ids = renewals.map((operation) => fixture.submit(createWriteRequest(operation)));
     expect(fixture.dispatch(30, SELF, true, backPressure).proposals.map(({ id }) => id)).toEqual(ids);
     expect(fixture.tracker.deadlineMs).toBe(50);
+  });
+
+  test("lets a renewal overtake the writes that have filled the node's session, and retries it like them", () => {
+    const fixture = new RequestFixture();
+    const backPressure = createPausedBackPressure();
+    /** Commits the opening of a session, which must be the only request that is proposed. */
+    const openSession = (index: number): void => {
+      const { proposals } = fixture.dispatch(30, SELF, true, backPressure);
+      expect(proposals).toHaveLength(1);
+      fixture.reportOutcome({ id: at(proposals, 0).id, ok: true, kind: 'committed', index });
+      fixture.tracker.onApplied(index, { kind: 'session', id: NODE_SESSION_ID_MIN + index });
+    };
+    for (let i = 0; i < 2000; i++) fixture.submit(PUT_REQUEST, true, true);
+    openSession(1);
+    fixture.submit(createWriteRequest({ kind: 'leaseKeepAlive', id: 1n }), true, true);
+    openSession(2);
+    const { proposals } = fixture.dispatch(30, SELF, true, backPressure);
+    expect(proposals).toHaveLength(1);
+    const { id } = at(proposals, 0);
+    fixture.reject(id, { kind: 'lostLeadership', mayCommit: true });
+    const { forwards } = fixture.dispatch(60, OTHER_LEADER, false);
+    expect(decodeWriteOperation(at(forwards, 0).request)?.operation.kind).toBe('leaseKeepAlive');
   });
 
   test('rejects queued writes when the engine stalls, and forwards queued writes when another node becomes leader', () => {
