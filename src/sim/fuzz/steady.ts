@@ -14,7 +14,6 @@ import {
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
-import { SERVER_TIMING, computeResendMs } from '../../raft/config.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { HEALTHY_DISK, type HostResult } from '../engine/host.ts';
 import { type SteadyFaultKind, generateSteadyFaults } from './generate.ts';
@@ -32,8 +31,8 @@ const SYNC_MS_MAX = 300;
 const PAUSE_MS_MAX = 500;
 /** A pause is so short that it delays a message and its reply by at most this long, together with one sync at each end. */
 const ROUND_TRIP_MS_MAX = 800;
-/** A small write may have to be forwarded twice, and then needs at most five round trips. README.md lists them. */
-const WRITE_MS_MAX = computeResendMs(SERVER_TIMING) + 5 * ROUND_TRIP_MS_MAX;
+/** A small write may take six round trips. README.md lists them. */
+const WRITE_MS_MAX = 6 * ROUND_TRIP_MS_MAX;
 /** The default time to live of the client's `lock()`. */
 const TTL_MS = 10_000;
 
@@ -190,7 +189,6 @@ export class SteadyRun {
       },
       reconnect: (id, random) => {
         const other = random.pick(plan.nodes.filter((each) => each !== id));
-        this.#suspend(WRITE_MS_MAX, 'reconnect');
         scheduler.reconnect(id, other);
         this.#observe('a connection was reset');
         return `reset the connection of n${id} and n${other}`;
