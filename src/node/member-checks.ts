@@ -5,8 +5,10 @@
 import { tryParseAddress, formatAddress } from '../net/address.ts';
 import { type MemberChange, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
+import { formatMebibytes } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
+import type { MemoryQuota } from './memory-quota.ts';
 import type { Peers } from './peers.ts';
 
 type MemberAddition = Extract<MemberChange, { readonly address: string }>;
@@ -17,6 +19,7 @@ export interface AdditionContext {
   readonly handshakes: Pick<Handshakes, 'isAccepted' | 'getHello' | 'getRejectReason'>;
   readonly raft: Pick<Raft, 'log'>;
   readonly peers: Pick<Peers, 'getClientAddress'>;
+  readonly memoryQuota: Pick<MemoryQuota, 'usage'>;
 }
 
 /**
@@ -43,7 +46,7 @@ function validateAddressFormat({ options }: AdditionContext, { address }: Member
 
 /** Checks an addition against the existing members, and against the new node's hello if that node has already connected. */
 function findAdditionConflict(
-  { options, raft, peers, handshakes }: AdditionContext,
+  { options, raft, peers, handshakes, memoryQuota }: AdditionContext,
   { node, address }: MemberAddition,
   additions: readonly MemberAddition[],
 ): string | undefined {
@@ -52,6 +55,9 @@ function findAdditionConflict(
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;
   const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
+  const { usedBytes } = memoryQuota.usage;
+  if (hello?.memoryBytesMax !== undefined && hello.memoryBytesMax < usedBytes)
+    return `its memory quota is ${formatMebibytes(hello.memoryBytesMax)}, but the data take ${formatMebibytes(usedBytes)}; restart it with a higher --max-old-space-size in NODE_OPTIONS`;
   const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
   const announcedAddress = hello?.peerAddress ?? '';
   const remedy =

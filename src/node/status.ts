@@ -12,6 +12,7 @@ import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
+import type { MemoryQuota } from './memory-quota.ts';
 import type { Peers } from './peers.ts';
 import type { RequestTracker } from './requests.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
@@ -26,15 +27,16 @@ interface StatusContext {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
-  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem' | 'slowSyncProblem'>;
-  readonly memoryQuota: { readonly problem: string | undefined };
+  readonly quota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem' | 'slowSyncProblem'>;
+  readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
-  const { raft, machine, peers, quota, logStore, checkpoints, options } = node;
+  const { raft, machine, peers, quota, memoryQuota, logStore, checkpoints, options } = node;
+  const { usedBytes, limitBytes } = memoryQuota.usage.ratio > quota.usage.ratio ? memoryQuota.usage : quota.usage;
   return {
     version: VERSION,
     cluster: options.cluster,
@@ -45,9 +47,11 @@ export function buildStatus(node: StatusContext): NodeStatus {
     keys: machine.store.keyCount,
     dataBytes: machine.store.liveBytes,
     freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
+    quotaUsedBytes: Math.ceil(usedBytes),
+    quotaBytes: Number.isFinite(limitBytes) ? Math.ceil(limitBytes) : undefined,
     walBytes: logStore.walBytes,
     snapshotIndex: checkpoints.position.index,
-    storage: quota.state === 'ok' && node.memoryQuota.problem !== undefined ? 'full' : quota.state,
+    storage: quota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : quota.state,
     problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,

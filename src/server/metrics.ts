@@ -56,35 +56,17 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
 }
 
 function formatStorageMetrics(status: NodeStatus): readonly string[] {
-  const { dataBytes, walBytes, freeBytes, problems, storage } = status;
-  const usedBytes = dataBytes + walBytes;
-  const freeSpaceLines =
-    freeBytes === undefined
-      ? []
-      : [
-          ...formatGauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
-          ...formatGauge(
-            'etcd_server_quota_backend_bytes',
-            'Size of the data and the log, plus free disk space',
-            usedBytes + freeBytes,
-          ),
-        ];
+  const { quotaUsedBytes, quotaBytes, freeBytes, problems, storage } = status;
+  const usageHelp = 'Used part of the fuller quota, of the disk or of the heap';
   return [
-    ...formatGauge('etcd_mvcc_db_total_size_in_bytes', 'Size of the data and the log', usedBytes),
-    ...formatGauge(
-      'etcd_debugging_mvcc_db_total_size_in_bytes',
-      'Size of the data and the log (older name of this metric)',
-      usedBytes,
-    ),
-    ...formatGauge(
-      'etcd_mvcc_db_total_size_in_use_in_bytes',
-      'Size in use, which always equals the total size',
-      usedBytes,
-    ),
+    ...formatGauge('etcd_server_quota_backend_bytes', 'Size of the fuller quota, at which writes stop', quotaBytes),
+    ...formatGauge('etcd_mvcc_db_total_size_in_bytes', usageHelp, quotaUsedBytes),
+    ...formatGauge('etcd_debugging_mvcc_db_total_size_in_bytes', usageHelp, quotaUsedBytes),
+    ...formatGauge('etcd_mvcc_db_total_size_in_use_in_bytes', usageHelp, quotaUsedBytes),
     ...formatGauge('etcd_debugging_mvcc_keys_total', 'Number of keys', status.keys),
     ...formatGauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
     ...formatGauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
-    ...freeSpaceLines,
+    ...formatGauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
     ...formatGauge('oxide_kv_storage_ok', 'Whether the node can write to its disk', Number(storage === 'ok')),
     ...formatGauge('oxide_kv_problems', 'Problems that "oxide-kv status" lists', problems.length),
   ];
@@ -199,8 +181,9 @@ function formatProcessMetrics(): readonly string[] {
   ];
 }
 
-function formatGauge(name: string, help: string, value: number): readonly string[] {
-  return formatFamily(name, 'gauge', help, [[{}, value]]);
+/** A gauge whose value is unknown is left out. */
+function formatGauge(name: string, help: string, value: number | undefined): readonly string[] {
+  return value === undefined ? [] : formatFamily(name, 'gauge', help, [[{}, value]]);
 }
 
 function formatCounter(name: string, help: string, value: number): readonly string[] {

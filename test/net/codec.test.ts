@@ -96,6 +96,8 @@ const STATUS: NodeStatus = {
   dataBytes: 1_000,
   walBytes: 2 ** 40,
   freeBytes: 2 ** 41,
+  quotaUsedBytes: 2 ** 40,
+  quotaBytes: 2 ** 42,
   snapshotIndex: 50,
   storage: 'ok',
   problems: ['It is refused by n2', 'It refuses n3'],

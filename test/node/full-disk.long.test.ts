@@ -390,9 +390,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
       expect(writeAfterPause(network, i, `k${i % 5}`), `write ${i}`).toMatchObject({ kind: 'done' });
     expect(runningNode.status()).toMatchObject({ storage: 'ok', keys: 5 });
     expect(runningNode.status().freeBytes).toBeGreaterThan(100_000);
-    expect(runningNode.status().problems).toEqual([
-      expect.stringMatching(/^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are reserved /),
-    ]);
+    expect(runningNode.status().problems).toEqual([]);
   });
 
   test('has space again once the data that filled it are deleted', () => {

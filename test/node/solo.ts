@@ -48,6 +48,7 @@ export class SoloNode {
       readonly openStore?: NodeEnv['openStore'];
       readonly segmentBytesMax?: number;
       readonly snapshotEntries?: number;
+      readonly memoryBytesMax?: number;
       readonly dataDirectoryId?: string;
       readonly cluster?: string;
       readonly seed?: number;
@@ -88,6 +89,7 @@ export class SoloNode {
         dataDirectoryId: options.dataDirectoryId ?? 'one',
         directory: DIRECTORY,
         requestTimeoutMs: 1000,
+        memoryBytesMax: options.memoryBytesMax,
         snapshotEntries: options.snapshotEntries ?? 100_000,
         ...(options.segmentBytesMax !== undefined && { segmentBytesMax: options.segmentBytesMax }),
       },

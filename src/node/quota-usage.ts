@@ -1,0 +1,31 @@
+/** The usage of one quota, of the disk or of the heap. The rejection of writes, the warning and the metrics all follow from it. */
+
+/** A warning begins at the first fraction of the quota and ends below the second, so that the log does not repeat it. */
+const WARNING_RATIO = 3 / 4;
+const WARNING_END_RATIO = 2 / 3;
+
+export class QuotaUsage {
+  usedBytes = 0;
+  /** Writes stop when `usedBytes` exceeds this limit. It is Infinity if there is no quota. */
+  limitBytes: number = Infinity;
+  level: 'ok' | 'nearlyFull' | 'full' = 'ok';
+
+  get ratio(): number {
+    return this.usedBytes / this.limitBytes;
+  }
+
+  /**
+   * Records a measurement, and returns the level before it.
+   *
+   * @param spareBytes the bytes until writes stop
+   * @param resumeBytes the spare bytes that a full store needs. Without this hysteresis, the next write would fill it again.
+   */
+  update(usedBytes: number, spareBytes: number, resumeBytes: number): QuotaUsage['level'] {
+    const { level } = this;
+    this.limitBytes = Math.max(1, usedBytes + spareBytes);
+    this.usedBytes = level === 'full' && spareBytes < resumeBytes ? Math.max(usedBytes, this.limitBytes) : usedBytes;
+    if (spareBytes < (level === 'full' ? resumeBytes : 0)) this.level = 'full';
+    else this.level = this.ratio >= (level === 'nearlyFull' ? WARNING_END_RATIO : WARNING_RATIO) ? 'nearlyFull' : 'ok';
+    return level;
+  }
+}
