@@ -17,7 +17,7 @@ test.each([
   { name: 'the heap', diskBytes: 100 * MIB, remedy: /memory quota of 0\.4 MiB: delete keys/, memoryBytesMax: 400_000 },
   { name: 'the disk', diskBytes: MIB, remedy: /delete keys or free some space/, memoryBytesMax: 100 * MIB },
   { name: 'the disk, with lsm', diskBytes: MIB, remedy: /delete keys or free some space/, storage: LSM },
-])('the status, the log and the usage warn before writes stop: $name', ({ name: _, diskBytes, remedy, ...options }) => {
+])('the status, the log and the usage warn before writes stop: $name', ({ diskBytes, remedy, ...options }) => {
   const network = new NodeNetwork({ nodes: 1, seed: 1, reserveBytes: 10_000, segmentBytesMax: 10_000, ...options });
   const host = network.runUntilElected();
   host.fs.capacityBytes = diskBytes;
