@@ -96,7 +96,7 @@ export class SortedKeys {
     if (high > 0 && at(at(this.#chunks, high - 1), 0) <= key) return high - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (at(at(this.#chunks, middle), 0) <= key) low = middle + 1;
+      if ((this.#chunks[middle]?.[0] ?? key) <= key) low = middle + 1;
       else high = middle;
     }
     return Math.max(0, low - 1);
@@ -109,7 +109,8 @@ export function lowerBound(keys: readonly string[], key: string): number {
   let high = keys.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (at(keys, middle) < key) low = middle + 1;
+    // The searches in this file avoid `at`, which V8 cannot specialize because it is called with every kind of array.
+    if ((keys[middle] ?? key) < key) low = middle + 1;
     else high = middle;
   }
   return low;
