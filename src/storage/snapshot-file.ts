@@ -11,7 +11,7 @@
  */
 import { describeNewerFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
-import { concatBytes, decodeUtf8 } from '../lib/bytes.ts';
+import { concatBytes, decodeUtf8, isAscii, readLatin1 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, SnapshotDamageError, StorageError } from '../lib/errors.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../lib/validate.ts';
@@ -198,9 +198,11 @@ export class SnapshotFile {
       const bytes = this.read(offset).subarray(0, endLineOffset - offset);
       let start = 0;
       for (let lineEnd = bytes.indexOf(NEWLINE); lineEnd >= 0; lineEnd = bytes.indexOf(NEWLINE, start)) {
-        parts.push(bytes.subarray(start, lineEnd));
+        // Nearly all lines are ASCII and lie within one slice, so they need no decoder.
+        const text = readLatin1(bytes, start, lineEnd);
+        if (lineNumber > 1 && parts.length === 0 && isAscii(text)) yield text;
+        else if (lineNumber > 1) yield this.#decodeLine([...parts, bytes.subarray(start, lineEnd)], lineNumber);
         start = lineEnd + 1;
-        if (lineNumber > 1) yield this.#decodeLine(parts, lineNumber);
         lineNumber += 1;
         parts = [];
       }

@@ -65,9 +65,11 @@ export function* readVersions(
 export function parseVersion(line: string, lineNumber: number): Version {
   const fields = parseJson(line);
   if (!isObject(fields)) throw createCorruptionError(lineNumber, 'it is not a JSON object');
-  const key = decodeJsonBytes(fields['key']);
+  const isPlain = PLAIN_LINE_PATTERN.test(line);
+  const decode = isPlain ? String : decodeJsonBytes;
+  const key = decode(fields['key']);
   const { revision, sub: subRevision, created: createRevision = 0, version = 0, lease = '0' } = fields;
-  const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
+  const value = version === 0 ? '' : decode(fields['value']);
   const hasValidTypes =
     isNatural(revision) &&
     isNatural(subRevision) &&
@@ -88,12 +90,13 @@ export function parseVersion(line: string, lineNumber: number): Version {
   const isConsistent = revision > 0 && createRevision <= revision && createRevision > 0 === version > 0;
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text.
   // Formatting takes several times as long as matching `PLAIN_LINE_PATTERN`, so the pattern is tried first.
-  if (!isConsistent || !(PLAIN_LINE_PATTERN.test(line) || formatVersion(parsed) === line))
+  if (!isConsistent || !(isPlain || formatVersion(parsed) === line))
     throw createCorruptionError(lineNumber, 'it is not a version');
   return parsed;
 }
 
 function isLeaseId(value: unknown): value is string {
+  if (value === '0') return true;
   return typeof value === 'string' && /^-?\d{1,19}$/.test(value) && BigInt(value) === BigInt.asIntN(64, BigInt(value));
 }
 
