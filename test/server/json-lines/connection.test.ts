@@ -141,6 +141,8 @@ describe('json lines: requests and replies', () => {
         data_bytes: 42,
         wal_bytes: 100,
         free_bytes: 2048,
+        quota_used_bytes: 900,
+        quota_bytes: 1000,
         snapshot_index: 5,
         storage: 'ok',
         problems: [],
