@@ -5,7 +5,7 @@
 import type { Version } from '../storage/version-engine.ts';
 
 /** `onProgress` is called after this much work, which takes a few milliseconds. */
-const WORK_PER_PROGRESS_CALL = 1024;
+export const WORK_PER_PROGRESS_CALL = 1024;
 /** Each multiple of this size in a version counts as one more version. */
 const BYTES_PER_WORK = 256;
 

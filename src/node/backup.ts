@@ -5,6 +5,7 @@
 import { assert } from '../lib/assert.ts';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, StorageError, getExhaustedResource } from '../lib/errors.ts';
+import { sortInSteps } from '../lib/sort-in-steps.ts';
 import {
   type EtcdLease,
   encodeBigEndian,
@@ -18,7 +19,6 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import { type Backup, type BackupPart, type ErrorReply, createErrorReply } from '../net/protocol.ts';
 import type { Raft } from '../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../storage/bolt-file.ts';
-import { sortInSteps } from '../storage/history.ts';
 import type { History } from '../storage/version-engine.ts';
 import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';

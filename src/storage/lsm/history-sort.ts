@@ -5,8 +5,9 @@
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
+import { sortInSteps } from '../../lib/sort-in-steps.ts';
 import { readFreeBytes, removeQuietly } from '../files.ts';
-import { CompactionFilter, sortInSteps } from '../history.ts';
+import { CompactionFilter } from '../history.ts';
 import { type Version, type History, compareRevisions } from '../version-engine.ts';
 import { mergeRuns } from './merge.ts';
 import { type Run, getTablePath } from './table-format.ts';
