@@ -54,7 +54,7 @@ test(
     );
     expect(await exitCode, output.stderr).toBe(0);
     const [comparison = '', details = ''] = output.stdout.split('\n\n');
-    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(11);
+    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(12);
     expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(27);
     expect(readdirSync(data)).toEqual([]);
   },

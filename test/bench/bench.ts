@@ -17,7 +17,7 @@ their default settings, and values have 100 bytes. It needs Linux, etcd and h2lo
 
 First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow:
 the leader is killed with SIGKILL, or frozen with SIGSTOP.
-Then each store in turn is filled with keys, read, and restarted after SIGKILL.
+Then each store in turn is filled with keys, read, watched, and restarted after SIGKILL.
 A measurement that fails says so in its cell, and makes the exit code 1.
 
 Examples:
@@ -66,6 +66,7 @@ const LOADS = [
 ] as const;
 /** The time limit of a measurement. Filling a store may take three times as long. */
 const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6) + Math.max(settings.seconds, settings.warmSeconds);
+const MISSED_KEYS = 60_000;
 const PROGRESS_INTERVAL_MS = 5000;
 
 function exitWithError(code: number, message: string): never {
@@ -251,6 +252,9 @@ async function measureFilledStore(entry: Entry): Promise<void> {
   const listRow = { label: 'list of all keys under writes, CPU of the leader in s', isDetail: true };
   if (entry.hasHeavyReads)
     await measure(entry, [listRow], async () => (await large.measureListCpuMs(cluster, keys)) / 1000);
+  const missedKeys = Math.min(keys, MISSED_KEYS);
+  const watchRow = { label: `resumed watch, ${formatNumber(missedKeys)} missed of ${size}, ms` };
+  await measure(entry, [watchRow], () => large.measureResumedWatch(cluster, missedKeys));
   await measure(
     entry,
     [{ label: `restart with ${size}, s` }],

@@ -181,6 +181,21 @@ export async function resumeWatches(connection: Connection): Promise<void> {
   await waitForEvents(2);
 }
 
+/** Writes some of the keys again, and returns the milliseconds until a watch of all keys that has missed this has caught up. */
+export async function measureResumedWatch(cluster: StoreCluster, missedKeys: number): Promise<number> {
+  const connection = cluster.connect(await cluster.findLeader());
+  const create_request = { ...ALL_KEYS, start_revision: (await put(connection, formatKey(0))) + 1 };
+  await fill(cluster, missedKeys, () => undefined);
+  const startMs = performance.now();
+  let count = 0;
+  await connection.readUntil(createRequest('Watch/Watch', WatchRequest, { create_request }), (response) => {
+    const { canceled, events } = WatchResponse.decode(response);
+    return canceled || (count += events.length) >= missedKeys;
+  });
+  if (count < missedKeys) throw new Error(`the watch was canceled after ${count} of ${missedKeys} events`);
+  return performance.now() - startMs;
+}
+
 /** Kills all nodes, and returns the milliseconds from their start until one of them has served a linearizable get. */
 export async function measureRestart(cluster: StoreCluster): Promise<number> {
   await cluster.kill();
