@@ -4,7 +4,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import { encodeUtf8 } from '../lib/bytes.ts';
-import { OxideError, StorageError, getExhaustedResource } from '../lib/errors.ts';
+import { OxideError, StorageError } from '../lib/errors.ts';
 import { sortInSteps } from '../lib/sort-in-steps.ts';
 import {
   type EtcdLease,
@@ -19,7 +19,7 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import { type Backup, type BackupPart, type ErrorReply, createErrorReply } from '../net/protocol.ts';
 import type { Raft } from '../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../storage/bolt-file.ts';
-import type { History } from '../storage/version-engine.ts';
+import { type History, PAUSE, type Version } from '../storage/version-engine.ts';
 import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
@@ -34,8 +34,6 @@ const STEPS_PER_CALL = 2;
 const LEASES_PER_STEP = 1024;
 
 const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
-const DISK_FULL_MESSAGE =
-  'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
 interface BackupContext extends ExclusionContext {
@@ -133,9 +131,7 @@ class OpenBackup implements Backup {
     } catch (error) {
       if (error instanceof OxideError) this.fail(createErrorReply(error.code, error.message));
       else if (error instanceof StorageError && error.isResourceExhausted)
-        this.fail(
-          createErrorReply('unavailable', getExhaustedResource(error) === 'space' ? DISK_FULL_MESSAGE : error.message),
-        );
+        this.fail(createErrorReply('unavailable', `${error.message}: try again`));
       else this.#node.failStorage(error);
       return undefined;
     }
@@ -197,8 +193,10 @@ function buildBuckets(
 ): readonly BoltBucket[] {
   // Single-key leases have positive ids here, so the negative ids are those of regular leases.
   const regularIds = new Set(leases.map(({ id }) => id).filter((id) => id < 0n));
-  const contentsByBucket: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
-    key: () => mapIterable(history.versions(), (version) => encodeVersionRow(version, regularIds.has(version.lease))),
+  const encodeRow = (version: Version): BoltKeyValue | undefined =>
+    version === PAUSE ? undefined : encodeVersionRow(version, regularIds.has(version.lease));
+  const contentsByBucket: Readonly<Record<string, BoltBucket['keyValues']>> = {
+    key: () => mapIterable(history.versions(), encodeRow),
     lease: () => mapIterable(leases, encodeLeaseRow),
     meta: () => meta,
   };

@@ -45,7 +45,7 @@ export interface BoltBucket {
    * Returns the key-values in key order. It is called twice, and must return the same key-values both times. The bytes of a
    * key-value must not change while later ones are read.
    */
-  readonly keyValues: () => Iterable<BoltKeyValue>;
+  readonly keyValues: () => Iterable<BoltKeyValue | undefined>;
 }
 
 /** The next pages of the file, and the number of bytes still to come. */
@@ -79,9 +79,9 @@ function* writeBuckets(
     let count = 0;
     let bytes = 0;
     for (const keyValue of keyValues()) {
-      tree.add(keyValue);
+      if (keyValue !== undefined) tree.add(keyValue);
       count += 1;
-      bytes += keyValue.value.length;
+      bytes += keyValue?.value.length ?? BYTES_PER_STEP;
       if (count < KEY_VALUES_PER_STEP && bytes < BYTES_PER_STEP) continue;
       yield pageWriter.takePart();
       count = 0;

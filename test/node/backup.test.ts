@@ -83,13 +83,21 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
-test('a backup fails on a nearly full disk with a hint to use "oxide-kv export", and the node keeps running', () => {
-  const { network } = startWithHistory(TINY_LSM);
+test('a backup on a full disk writes no files, and keeps its state while the tree is rewritten', () => {
+  const { network, write } = startWithHistory(TINY_LSM);
   const { fs, runningNode } = network.host(1);
+  write({ kind: 'compact', revision: runningNode.summary.revision - 40 });
+  const readRows = (file: BoltReader): unknown => Array.from(file.readBucket('key'), decodeVersionRow);
+  const expected = readRows(readBackup(runningNode.openBackup()));
   fs.capacityBytes = fs.usedBytes + 100;
-  expect(() => readBackup(runningNode.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
+  expect(readRows(readBackup(runningNode.openBackup()))).toEqual(expected);
+  const backup = runningNode.openBackup();
   fs.capacityBytes = Infinity;
-  expect(readBackup(runningNode.openBackup()).hasBucket('key')).toBe(true);
+  for (let i = 0; i < 200; i++) {
+    write(createPut(`key ${i % 100}`, 'y'.repeat(200)));
+    write({ kind: 'compact', revision: runningNode.summary.revision });
+  }
+  expect(readRows(readBackup(backup))).toEqual(expected);
 });
 
 describe.each(STORES)('a backup of the $kind engine', (storage) => {

@@ -2,13 +2,15 @@
  * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
  * tables, and are merged when they are read. In those tables each key is prefixed with its revision and sub-revision, so that key order
  * is revision order. The manifest does not list these tables, so after a crash the next start removes them.
+ * If the disk has no room for them, the tree is instead read several times, which is slower.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import { sortInSteps } from '../../lib/sort-in-steps.ts';
 import { readFreeBytes, removeQuietly } from '../files.ts';
 import { CompactionFilter } from '../history.ts';
-import { type Version, type History, compareRevisions } from '../version-engine.ts';
+import { type Version, type History, PAUSE, compareRevisions } from '../version-engine.ts';
+import { sumTableBytes } from './levels.ts';
 import { mergeRuns } from './merge.ts';
 import { type Run, getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
@@ -19,8 +21,8 @@ import type { Tree } from './tree.ts';
 const RUN_SIZE_RATIO = 1 / 4;
 /** The approximate memory that a version takes, excluding its key and value. */
 const VERSION_OVERHEAD_BYTES = 256;
-/** Examining this many versions takes about a millisecond. */
-const VERSIONS_PER_STEP = 1024;
+/** Examining this much memory takes about a millisecond. */
+const BYTES_PER_STEP = 1024 * VERSION_OVERHEAD_BYTES;
 /** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
 const BLOCK_BYTES = 64 * 1024;
 /** The temporary tables must leave this fraction of the free disk space for other writes. */
@@ -28,21 +30,28 @@ const RESERVED_SPACE_RATIO = 1 / 8;
 /** The length of the key prefix, which consists of the revision (eight bytes) and the sub-revision (four bytes). */
 const PREFIX_LENGTH = 12;
 
+interface HistorySource {
+  /** Opens the tree as it was at the beginning. The run may omit versions below `fromRevision`. */
+  readonly openRun: (fromRevision: number) => Run;
+  /** An endless run that keeps the files of that tree. It ends if the engine closes or installs a snapshot. */
+  readonly pin: Run;
+  readonly compactedRevision: number;
+  readonly upToRevision: number;
+}
+
 /**
  * Sorts the history up to and including `upToRevision` by revision. It omits the versions that a compaction to
  * `compactedRevision` would drop.
- *
- * @param run all versions of the tree; this function closes the run
  */
-export function* sortHistoryExternally(
-  tree: Tree,
-  run: Run,
-  { compactedRevision, upToRevision }: { readonly compactedRevision: number; readonly upToRevision: number },
-): Generator<undefined, History> {
-  const runBytesMax = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
-  const filter = new CompactionFilter(compactedRevision);
+export function* sortHistory(tree: Tree, source: HistorySource): Generator<undefined, History> {
+  const { memtableBytesMax } = tree.options;
+  const runBytesMax = RUN_SIZE_RATIO * memtableBytesMax;
+  const neededBytes = sumTableBytes(tree.state.levels.flat()) + memtableBytesMax;
+  const hasRoom = neededBytes < readFreeBytes(tree.fs, tree.directory) * (1 - 2 * RESERVED_SPACE_RATIO);
+  const filter = new CompactionFilter(source.compactedRevision);
   const tables: Table[] = [];
   const close = (): void => {
+    source.pin.return?.();
     for (const table of tables.splice(0)) {
       table.close();
       removeQuietly(tree.fs, getTablePath(tree.directory, table.meta.fileNumber));
@@ -52,11 +61,9 @@ export function* sortHistoryExternally(
   try {
     let keptVersions: Version[] = [];
     let bytes = 0;
-    let visitedCount = 0;
-    for (const version of run) {
-      visitedCount += 1;
-      if (visitedCount % VERSIONS_PER_STEP === 0) yield undefined;
-      if (version.revision > upToRevision || !filter.shouldKeep(version)) continue;
+    for (const version of readKept(source, filter, 0)) {
+      if (version === PAUSE) yield undefined;
+      if (version === PAUSE || !hasRoom) continue;
       keptVersions.push(version);
       bytes += estimateBytes(version);
       if (bytes < runBytesMax) continue;
@@ -66,11 +73,43 @@ export function* sortHistoryExternally(
     }
     const lastRun = yield* sortInSteps(keptVersions, compareRevisions);
     isDone = true;
+    if (!hasRoom) return { keyCount: filter.keyCount, versions: () => readInPasses(source, memtableBytesMax), close };
+    source.pin.return?.();
     const versions = (): Run =>
       stripRevisionPrefix(mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(lastRun)]));
     return { keyCount: filter.keyCount, versions, close };
   } finally {
     if (!isDone) close();
+  }
+}
+
+function* readKept({ openRun, pin, upToRevision }: HistorySource, filter: CompactionFilter, fromRevision: number): Run {
+  let bytes = 0;
+  for (const version of pin.next().done === true ? [] : openRun(fromRevision)) {
+    bytes = (bytes % BYTES_PER_STEP) + estimateBytes(version);
+    if (bytes >= BYTES_PER_STEP) yield PAUSE;
+    if (version.revision <= upToRevision && filter.shouldKeep(version)) yield version;
+  }
+}
+
+/** Yields the history in revision order without files. Each pass selects the earliest remaining versions that fit into `bytesMax`. */
+function* readInPasses(source: HistorySource, bytesMax: number): Run {
+  for (let after: Version | undefined = PAUSE; after !== undefined;) {
+    let [kept, bytes]: [Version[], number] = [[], 0];
+    let last: Version | undefined;
+    for (const version of readKept(source, new CompactionFilter(source.compactedRevision), after.revision)) {
+      if (version === PAUSE) yield PAUSE;
+      if (compareRevisions(version, after) <= 0 || (last && compareRevisions(version, last) > 0)) continue;
+      kept.push(version);
+      bytes += estimateBytes(version);
+      if (bytes < bytesMax) continue;
+      kept = kept.toSorted(compareRevisions).slice(0, Math.max(1, kept.length * 0.75));
+      bytes = kept.reduce((sum, each) => sum + estimateBytes(each), 0);
+      last = kept.at(-1);
+    }
+    if (source.pin.next().done === true) throw new OxideError('unavailable', 'The store was replaced: try again');
+    yield* kept.toSorted(compareRevisions);
+    after = last;
   }
 }
 
