@@ -8,6 +8,8 @@ import type { Version } from '../storage/version-engine.ts';
 export const WORK_PER_PROGRESS_CALL = 1024;
 /** Each multiple of this size in a version counts as one more version. */
 const BYTES_PER_WORK = 256;
+/** The heap that the objects of a key-value take on their way to a client, besides the bytes of its key and value. */
+export const KEY_VALUE_HEAP_BYTES = 384;
 
 /** A read that yields whenever {@link WorkMeter.shouldPause} is true. node/read-queue.ts decides when it continues. */
 export type Steps<T> = Generator<undefined, T>;
@@ -21,6 +23,9 @@ export class WorkMeter {
   putWork: number = 0;
   /** Reads pause once {@link work} has reached this value. It is Infinity while an entry is applied. */
   pauseAtWork: number = Infinity;
+  /** The memory that the running read holds, and the most that one read may hold. */
+  heldBytes: number = 0;
+  heldBytesMax: number = Infinity;
   /** Called every few milliseconds during long work. It must not change the state machine. */
   onProgress: (() => void) | undefined;
   #progressAtWork = WORK_PER_PROGRESS_CALL;
@@ -41,6 +46,12 @@ export class WorkMeter {
       this.onProgress?.();
     }
     return this.shouldPause;
+  }
+
+  /** Charges memory to the running read, and returns whether it holds too much. That is never so while an entry is applied. */
+  hold(bytes: number): boolean {
+    this.heldBytes += bytes;
+    return this.heldBytes > this.heldBytesMax && this.pauseAtWork < Infinity;
   }
 
   resetProgress(): void {

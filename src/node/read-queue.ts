@@ -13,6 +13,8 @@ const SLICES_PER_TURN = 4;
 const SLICE_OVERHEAD_WORK = 8;
 /** A paused read holds an iterator and a partial result. So only this many are kept, and further ones begin again later. */
 const PAUSED_READS_MAX = 8;
+/** One paused read at a time may hold more than this fraction of the meter's `heldBytesMax`. The others wait for it. */
+const LARGE_READ_RATIO = 1 / 32;
 /** The interval at which reads are retried while a resource is exhausted. */
 const RETRY_MS = 50;
 
@@ -33,6 +35,9 @@ interface Task<T> {
   hasFailed: boolean;
   /** The meter's `putWork` at the last slice. */
   putWork?: number;
+  /** The memory that the steps hold, and whether this is the one read that may hold much. */
+  heldBytes: number;
+  mayGrow?: boolean;
 }
 
 export class ReadQueue<T extends { readonly kind: string }> {
@@ -72,7 +77,7 @@ export class ReadQueue<T extends { readonly kind: string }> {
 
   /** Runs the first slice of a read. */
   begin(read: Read<T>): void {
-    const task = { read, steps: undefined, hasFailed: false };
+    const task = { read, steps: undefined, hasFailed: false, heldBytes: 0 };
     if (this.#runSlice(task, this.#waitingTasks.length === 0) === 'paused') this.pausedCount += 1;
   }
 
@@ -89,8 +94,11 @@ export class ReadQueue<T extends { readonly kind: string }> {
       }
       if (!task.hasFailed) task.read.onProgress?.(nowMs);
       const isLong = task.steps !== undefined;
+      const isLarge = isLong && task.heldBytes > this.#getMeter().heldBytesMax * LARGE_READ_RATIO;
+      task.mayGrow = isLarge && !this.#pausedTasks.some(({ mayGrow }) => mayGrow === true);
+      if (isLarge && !task.mayGrow) this.#pausedTasks.push(task);
       // Long reads that take turns tend to finish together, and their results may all be large.
-      if (this.#runSlice(task, true) === 'done' && isLong) break;
+      else if (this.#runSlice(task, true) === 'done' && isLong) break;
     }
     if (this.#isResourceExhausted && this.#retryAtMs === -Infinity) this.#retryAtMs = nowMs + RETRY_MS;
     this.#isResourceExhausted = false;
@@ -111,6 +119,7 @@ export class ReadQueue<T extends { readonly kind: string }> {
     const catchUpWork = task.steps === undefined ? 0 : 2 * (meter.putWork - (task.putWork ?? 0));
     task.putWork = meter.putWork;
     meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN + catchUpWork;
+    meter.heldBytes = task.steps === undefined ? 0 : task.heldBytes;
     let result: T | undefined;
     try {
       const started = task.steps ?? task.read.start();
@@ -119,10 +128,11 @@ export class ReadQueue<T extends { readonly kind: string }> {
     } catch (error) {
       if (error instanceof StorageError && error.isResourceExhausted) this.#isResourceExhausted = true;
       else if (!(error instanceof StaleReadError)) throw error;
-      this.#waitingTasks.push({ read: task.read, steps: undefined, hasFailed: true });
+      this.#waitingTasks.push({ ...task, steps: undefined, hasFailed: true });
       return 'failed';
     } finally {
       meter.pauseAtWork = Infinity;
+      task.heldBytes = meter.heldBytes;
       this.#work += SLICE_OVERHEAD_WORK + meter.work - startWork;
     }
     if (result !== undefined) task.read.onResult(result);

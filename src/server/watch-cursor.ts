@@ -12,6 +12,7 @@ import {
   type WatchRequest,
   createErrorReply,
 } from '../net/protocol.ts';
+import { KEY_VALUE_HEAP_BYTES } from '../kv/work-meter.ts';
 import type { AdmissionController, WaitingPart } from './admission.ts';
 import { measureChanges } from './response-bytes.ts';
 
@@ -103,7 +104,8 @@ export class WatchCursor implements Watch {
       this.#collected = changes;
       return this.#source.requestMore();
     }
-    if (bytes > 0 && !this.#admission.admit(bytes, this.#part)) return this.#wait(bytes);
+    const heapBytes = Math.min(bytes + changes.length * KEY_VALUE_HEAP_BYTES, REVISION_BYTES_MAX);
+    if (bytes > 0 && !this.#admission.admit(heapBytes, this.#part)) return this.#wait(heapBytes);
     this.#stopWaiting();
     // Only one revision is collected at a time. The whole revisions before it go first, and its beginning is read again.
     this.#position = { after, skip: isCut ? 0 : skip };

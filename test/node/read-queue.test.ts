@@ -1,5 +1,5 @@
 /** Checks what happens to reads and watches that need more than one turn. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, type Query, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -200,4 +200,33 @@ test('the keys of a lease are listed over several turns, as they were when the r
   fixture.apply({ kind: 'leaseRevoke', id: 1n });
   fixture.finish();
   expect(replies).toMatchObject([{ result: { lease: { keys: keys.toSorted() } } }]);
+});
+
+describe('the memory of reads', () => {
+  const SORTED = { ...LIST, sortTarget: 'modRevision', sortOrder: 'descending' } as const;
+
+  test('a read that would hold too much is rejected, unless it returns few keys or is part of an entry', () => {
+    const fixture = new Fixture();
+    fixture.machine.meter.heldBytesMax = KEY_COUNT * 200;
+    const replies = [SORTED, createTxn([], [SORTED]), { ...SORTED, limit: 1 }].map((query) => fixture.submit(query));
+    fixture.finish();
+    const tooLarge = [{ result: { reason: 'rangeTooLarge' } }];
+    expect(replies).toMatchObject([tooLarge, tooLarge, [{ result: { count: KEY_COUNT } }]]);
+    const command = encodeCommand(createLogCommand(createTxn([], [SORTED, createPut('a', '')])));
+    expect(fixture.machine.apply(KEY_COUNT + 1, command)).toMatchObject({ result: { succeeded: true } });
+  });
+
+  test('concurrent reads wait for each other instead of all holding their results, and none times out', () => {
+    const fixture = new Fixture();
+    const { meter } = fixture.machine;
+    meter.heldBytesMax = KEY_COUNT * 500;
+    const hold = vi.spyOn(meter, 'hold');
+    const replies = Array.from({ length: 6 }, () => fixture.submit(SORTED));
+    do {
+      fixture.runTurn(TIMEOUT_MS / 4);
+      const heldKeyCount = hold.mock.calls.length - KEY_COUNT * replies.flat().length;
+      expect(heldKeyCount).toBeLessThan(2 * KEY_COUNT);
+    } while (fixture.requests.tracker.needsAnotherTurn);
+    for (const reply of replies) expect(reply).toMatchObject([{ result: { keyValues: { length: KEY_COUNT } } }]);
+  });
 });
