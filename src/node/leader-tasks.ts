@@ -24,6 +24,8 @@ export const HISTORY_REVISIONS = 100_000;
  */
 const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
+/** A full store keeps a history of this fraction of its data. It would free little, and an export or a paged list needs it. */
+const FULL_HISTORY_RATIO = 1 / 32;
 /** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
 /** One batch of revocations removes about this many leases and keys. A client's write waits behind at most one batch. */
@@ -40,7 +42,7 @@ interface LeaderTasksContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'isAnyNodeExhausted' | 'step'>;
-  readonly memoryQuota: { readonly spareBytes: number };
+  readonly memoryQuota: { readonly spareBytes: number; readonly rejection: string | undefined };
   readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes'>;
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -167,8 +169,8 @@ export class LeaderTasks {
 
   /** Returns the revision up to which the history should be compacted, or undefined if no compaction is due. */
   #findCompactionRevision(nowMs: number): number | undefined {
-    const { machine, options, checkpoints } = this.#node;
-    const { revision, compactedRevision, historyBytes } = machine.store;
+    const { machine, options, checkpoints, raft, memoryQuota } = this.#node;
+    const { revision, compactedRevision, historyBytes, liveBytes, keyCount } = machine.store;
     const index = this.#pendingCompaction?.index;
     if (index !== undefined && machine.appliedIndex >= index) this.#pendingCompaction = undefined;
     if (this.#pendingCompaction !== undefined || nowMs < this.#compactionRetryMs) return undefined;
@@ -176,6 +178,9 @@ export class LeaderTasks {
     if (dueRevision !== undefined) return dueRevision;
     const bytesMax = this.#historyBytesMax;
     if (revision === compactedRevision) return undefined;
+    const isFull = raft.lacksWriteQuorum || memoryQuota.rejection !== undefined;
+    const keptBytes = (liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES) * FULL_HISTORY_RATIO;
+    if (isFull && historyBytes < Math.min(keptBytes, HISTORY_BYTES_MAX)) return undefined;
     // Even if `historyBytes` is 0, the engine may hold the versions that the compacted revision has replaced.
     if (bytesMax === 0 && (historyBytes > 0 || compactedRevision > 0)) return revision;
     if (historyBytes <= bytesMax) return undefined;

@@ -7,10 +7,12 @@ import {
   createPut,
   createTxn,
   createUnlockTxn,
+  encodeSingleKeyLeaseTtl,
 } from '../../src/kv/operation.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { createGetRequest, extractValue } from '../support/requests.ts';
 
@@ -20,6 +22,7 @@ const TTL_MS = 4000;
 const RENEWAL: Operation = { kind: 'leaseKeepAlive', id: 1n };
 const QUOTA_BYTES = 200_000;
 const VALUE = 'v'.repeat(10_000);
+const LSM = { kind: 'lsm', options: DEFAULT_LSM_OPTIONS } as const;
 
 class TestStore {
   readonly network: NodeNetwork;
@@ -139,7 +142,56 @@ describe('a lease that could not be renewed on completely full disks', () => {
   );
 });
 
+describe('a full store whose keys expire', () => {
+  function startExpiring(options: Partial<NodeNetworkOptions>): TestStore {
+    const store = new TestStore({ nodes: 1, ...options });
+    for (let i = 0; i < 20; i++) store.write(createPut(`session/${i}`, 'v', encodeSingleKeyLeaseTtl(5000 + 1500 * i)));
+    for (let i = 0; i < 50; i++) store.write(createPut(`old/${i}`, VALUE));
+    if (options.memoryBytesMax === undefined) store.setFreeBytes([1], 1_000_000);
+    store.wait(100);
+    store.fill();
+    store.wait(2000);
+    return store;
+  }
+
+  test.each([
+    ['heap', { memoryBytesMax: 1_000_000 }],
+    ['disk', {}],
+    ['disk with the lsm engine', { storage: LSM }],
+  ])('keeps the revision of a paged list on a full %s', (_name, options) => {
+    const store = startExpiring(options);
+    const { revision } = store.network.host(1).runningNode.summary;
+    store.wait(20_000);
+    expect(store.has('session/5')).toBe(false);
+    const query = { kind: 'page', range: createPrefixRange('session/'), revision, limit: 100 } as const;
+    const reply = store.network.submitAndWait(1, { kind: 'query', query });
+    expect(reply).toMatchObject({ result: { kind: 'page', keyValues: { length: 20 } } });
+  });
+
+  test('adds no tables', () => {
+    const store = startExpiring({ storage: LSM });
+    const { runningNode } = store.network.host(1);
+    const countFlushes = (): number => {
+      const { engine } = runningNode.status();
+      return engine.kind === 'lsm' ? engine.flushesDone : expect.fail();
+    };
+    const before = countFlushes();
+    store.wait(35_000);
+    expect(store.has('session/19')).toBe(false);
+    expect(countFlushes()).toBe(before);
+  });
+});
+
 describe('the memory quota', () => {
+  test('counts only leases and their keys on the lsm engine', () => {
+    const store = new TestStore({ nodes: 1, storage: LSM, memoryBytesMax: QUOTA_BYTES });
+    for (let i = 0; i < 50; i++) expect(store.write(createPut(`data/${i}`, VALUE))).toMatchObject(DONE);
+    store.write({ kind: 'leaseGrant', id: 1n, ttlSeconds: 1000 });
+    expect(store.fill((i) => createPut(`${i}`.padEnd(1000), '', 1n))).toBeLessThan(QUOTA_BYTES / 3000);
+    store.write({ kind: 'leaseRevoke', id: 1n });
+    expect(store.write(createPut('a', ''))).toMatchObject(DONE);
+  });
+
   test('names the remedies, holds after a restart, and is free again after one deletion of all keys', () => {
     const store = new TestStore({ memoryBytesMax: QUOTA_BYTES });
     for (let round = 0; round < 3; round++) {
