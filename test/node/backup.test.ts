@@ -83,11 +83,12 @@ function computeHash(file: BoltReader, compactedRevision: number): number {
   return hash;
 }
 
+const readRows = (file: BoltReader): unknown => Array.from(file.readBucket('key'), decodeVersionRow);
+
 test('a backup on a full disk writes no files, and keeps its state while the tree is rewritten', () => {
   const { network, write } = startWithHistory(TINY_LSM);
   const { fs, runningNode } = network.host(1);
   write({ kind: 'compact', revision: runningNode.summary.revision - 40 });
-  const readRows = (file: BoltReader): unknown => Array.from(file.readBucket('key'), decodeVersionRow);
   const expected = readRows(readBackup(runningNode.openBackup()));
   fs.capacityBytes = fs.usedBytes + 100;
   expect(readRows(readBackup(runningNode.openBackup()))).toEqual(expected);

@@ -142,18 +142,18 @@ describe('a lease that could not be renewed on completely full disks', () => {
   );
 });
 
-describe('a full store whose keys expire', () => {
-  function startExpiring(options: Partial<NodeNetworkOptions>): TestStore {
-    const store = new TestStore({ nodes: 1, ...options });
-    for (let i = 0; i < 20; i++) store.write(createPut(`session/${i}`, 'v', encodeSingleKeyLeaseTtl(5000 + 1500 * i)));
-    for (let i = 0; i < 50; i++) store.write(createPut(`old/${i}`, VALUE));
-    if (options.memoryBytesMax === undefined) store.setFreeBytes([1], 1_000_000);
-    store.wait(100);
-    store.fill();
-    store.wait(2000);
-    return store;
-  }
+function startExpiring(options: Partial<NodeNetworkOptions>): TestStore {
+  const store = new TestStore({ nodes: 1, ...options });
+  for (let i = 0; i < 20; i++) store.write(createPut(`session/${i}`, 'v', encodeSingleKeyLeaseTtl(5000 + 1500 * i)));
+  for (let i = 0; i < 50; i++) store.write(createPut(`old/${i}`, VALUE));
+  if (options.memoryBytesMax === undefined) store.setFreeBytes([1], 1_000_000);
+  store.wait(100);
+  store.fill();
+  store.wait(2000);
+  return store;
+}
 
+describe('a full store whose keys expire', () => {
   test.each([
     ['heap', { memoryBytesMax: 1_000_000 }],
     ['disk', {}],
