@@ -149,7 +149,7 @@ export class LogStore {
    *
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
-  write(write: Write, segmentBytesMax: number = Infinity): void {
+  write(write: Partial<Write>, segmentBytesMax: number = Infinity): void {
     this.#hardState = write.hardState ?? this.#hardState;
     if (write.lostLog !== undefined)
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });

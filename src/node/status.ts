@@ -23,7 +23,7 @@ const VALUE_CHARACTERS_MAX = 24;
 interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
   readonly options: Pick<NodeOptions, 'cluster' | 'raft' | 'addresses'>;
-  readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
+  readonly checkpoints: Pick<Checkpoints, 'position' | 'engine' | 'fileBytes'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
@@ -45,7 +45,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     leader: peers.getLeaderHint(raft.leader),
     client: peers.getClientAddress(raft.status.id),
     keys: machine.store.keyCount,
-    dataBytes: machine.store.liveBytes,
+    dataBytes: checkpoints.fileBytes,
     freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
     quotaUsedBytes: Math.ceil(usedBytes),
     quotaBytes: Number.isFinite(limitBytes) ? Math.ceil(limitBytes) : undefined,

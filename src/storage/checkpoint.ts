@@ -98,6 +98,8 @@ export interface CheckpointStore {
   readonly engine: VersionEngine;
   /** The newest durable checkpoint, or undefined if there is none. */
   readonly newestCheckpoint: Checkpoint | undefined;
+  /** The size of the files of the newest checkpoint. */
+  readonly fileBytes: number;
   /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have recorded a newer checkpoint. */
   readonly mayHaveLostNewerCheckpoint?: boolean;
   /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */

@@ -54,7 +54,7 @@ export function* replaceInSteps(
   directory: string,
   name: string,
   chunks: Iterable<Uint8Array>,
-): Generator<undefined, void> {
+): Generator<undefined, number> {
   const temporaryPath = `${directory}/${name}${TEMPORARY_SUFFIX}`;
   if (fs.exists(temporaryPath)) fs.remove(temporaryPath);
   const file = fs.open(temporaryPath, 'create');
@@ -80,6 +80,7 @@ export function* replaceInSteps(
   file.close();
   fs.rename(temporaryPath, `${directory}/${name}`);
   fs.syncDirectory(directory);
+  return offset;
 }
 
 /** Removes an unfinished file. Errors are ignored, so that they do not hide the error that interrupted the write. */

@@ -26,6 +26,7 @@ export class MemoryStore implements CheckpointStore {
   readonly engine: MemoryEngine = new MemoryEngine();
   readonly isCheckpointDue: boolean = false;
   newestCheckpoint: Checkpoint | undefined;
+  fileBytes: number = 0;
   readonly #snapshots: SnapshotStore;
   #writer: StepwiseCheckpointWriter | undefined;
 
@@ -59,7 +60,7 @@ export class MemoryStore implements CheckpointStore {
     const { meta, state } = checkpoint;
     const frozenView = this.engine.freeze();
     try {
-      yield* this.#snapshots.save(meta, state, this.#formatLines(frozenView));
+      this.fileBytes = yield* this.#snapshots.save(meta, state, this.#formatLines(frozenView));
     } finally {
       frozenView.return?.();
       this.#writer = undefined;
@@ -113,6 +114,7 @@ export class MemoryStore implements CheckpointStore {
   #load(file: SnapshotFile): Checkpoint {
     const state: string[] = [];
     this.engine.replace(readVersions(file.lines(), file.stateLineCount, state));
+    this.fileBytes = file.totalBytes;
     return { meta: file.meta, state };
   }
 }

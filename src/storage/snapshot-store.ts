@@ -48,7 +48,7 @@ export class SnapshotStore {
 
   /**
    * Writes a snapshot in steps for {@link StepwiseCheckpointWriter}, and then removes the previous snapshot. Only one snapshot may be written at a
-   * time. After a failure the previous snapshot is unchanged.
+   * time. After a failure the previous snapshot is unchanged. Returns the size of the file.
    *
    * @param state the serialized state machine, as lines of well-formed text without line breaks
    * @param versions the encoded key-value versions, in batches of lines; each step writes one batch
@@ -57,15 +57,16 @@ export class SnapshotStore {
     meta: SnapshotFields,
     state: readonly string[],
     versions?: Iterable<readonly string[]>,
-  ): Generator<undefined, void> {
+  ): Generator<undefined, number> {
     assert(Number.isSafeInteger(meta.index) && meta.index >= 0, 'Snapshot index out of range');
-    yield* replaceInSteps(
+    const bytes = yield* replaceInSteps(
       this.#fs,
       this.#directory,
       formatSnapshotName(meta.index),
       encodeSnapshot(meta, state, versions),
     );
     this.#removeOldSnapshots();
+    return bytes;
   }
 
   /** Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the file. */

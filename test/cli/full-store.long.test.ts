@@ -1,6 +1,6 @@
 /** Fills the heap and the disk of three real nodes, while clients hold a lock, renew a lease and watch. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -171,6 +171,14 @@ describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'um
       await sleep(1.5 * TTL_MS);
       await fill(10_000, 4);
       await deleteDataAndWrite();
+      // The three nodes share the disk of 48 MiB, and each preallocates up to 1 MiB of its log.
+      const { header } = JSON.parse(await call('kv/range', { key: btoa('a') })) as { header: { revision: string } };
+      await call('kv/compaction', { revision: header.revision });
+      await vi.waitFor(async () => {
+        for (const node of [0, 1, 2]) expect(await call('maintenance/defragment', {}, node)).toBe('{}');
+        const { blocks, bavail, bsize } = statfsSync(directory);
+        expect((blocks - bavail) * bsize).toBeLessThan(5 * 2 ** 20);
+      }, WAIT);
     });
   }, 120_000);
 });

@@ -15,7 +15,7 @@ import { createFilledEngine, listRetainedWithTombstones } from './memory-engine-
 /** Returns the versions that a compaction to `compactedRevision` must keep, sorted by key and then from newest to oldest. */
 function listRetained(model: FullHistoryEngine, compactedRevision: number): readonly string[] {
   return listRetainedWithTombstones(model, compactedRevision)
-    .filter(({ revision, version }) => revision > compactedRevision || version > 0)
+    .filter(({ revision, version }) => revision >= compactedRevision || version > 0)
     .map(describeVersion);
 }
 

@@ -48,7 +48,7 @@ export class ModelEngine implements VersionEngine {
   }
 
   *collectHistory(): Generator<undefined, History> {
-    const versions = this.#versions;
+    const versions = this.#versions.filter((each) => each.version > 0 || each.revision > this.#compactedRevision);
     const keyCount = Array.from(this.scan(ALL_KEYS, Infinity)).length;
     yield undefined;
     return { keyCount, versions: () => versions.values(), close: () => undefined };
@@ -59,7 +59,8 @@ export class ModelEngine implements VersionEngine {
     this.#compactedRevision = Math.max(this.#compactedRevision, revision);
     this.#versions = this.#versions.filter((version) => {
       if (version.revision > this.#compactedRevision) return true;
-      return version.version > 0 && this.get(version.key, this.#compactedRevision) === version;
+      const isKept = version.version > 0 || version.revision === this.#compactedRevision;
+      return isKept && this.get(version.key, this.#compactedRevision) === version;
     });
   }
 

@@ -95,7 +95,7 @@ export function collectResults(engine: VersionEngine, compactedRevision = 0): re
       engine.scan(ALL_KEYS, compactedRevision),
       (version) => `at ${compactedRevision}: ${describeVersion(version)}`,
     ),
-    ...Array.from(engine.changes(ALL_KEYS, compactedRevision, LATEST_REVISION), describeVersion),
+    ...Array.from(engine.changes(ALL_KEYS, Math.max(0, compactedRevision - 1), LATEST_REVISION), describeVersion),
     ...Array.from(engine.scan(ALL_KEYS, LATEST_REVISION), (version) => `now: ${describeVersion(version)}`),
     ...readHistory(engine, compactedRevision),
   ];

@@ -72,11 +72,19 @@ export class Checkpoints {
     return Math.ceil(stats.versions / (stats.versions > SMALL_STORE_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
   }
 
+  get fileBytes(): number {
+    return this.#store.fileBytes;
+  }
+
+  /** Estimates the size of files that hold the keys and the history of this store, and no compacted version. */
+  estimateFileBytes({ liveBytes, historyBytes, keyCount }: StoreReader): number {
+    return (liveBytes + historyBytes) * (this.kind === 'memory' ? BASE64_FACTOR : 1) + keyCount * LINE_OVERHEAD_BYTES;
+  }
+
   /** Estimates the number of bytes that a checkpoint of this store has to write. */
-  estimateCheckpointBytes({ liveBytes, historyBytes, keyCount }: StoreReader): number {
+  estimateCheckpointBytes(store: StoreReader): number {
     const { stats } = this.engine;
-    if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
-    return (liveBytes + historyBytes) * BASE64_FACTOR + keyCount * LINE_OVERHEAD_BYTES;
+    return stats.kind === 'lsm' ? stats.memtableBytes + stats.flushingBytes : this.estimateFileBytes(store);
   }
 
   /**

@@ -44,6 +44,7 @@ interface RunningCompaction {
 
 export class CompactionScheduler {
   completedCount: number = 0;
+  reclaimState: 'running' | 'done' | 'failed' = 'done';
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
   /** For each level, the last key that was compacted from it. */
@@ -105,7 +106,9 @@ export class CompactionScheduler {
     }
     const { levels, compactedRevision } = this.#tree.state;
     const { options } = this.#tree;
-    const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors });
+    const isReclaiming = this.reclaimState === 'running';
+    const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors, isReclaiming });
+    if (plan === undefined && isReclaiming) this.reclaimState = 'done';
     if (plan === undefined) return false;
     const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
     if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).lastKey;
@@ -205,6 +208,7 @@ export class CompactionScheduler {
 
   #backOff(resource: ExhaustedResource): void {
     this.#exhaustedResource = resource;
+    if (this.reclaimState === 'running') this.reclaimState = 'failed';
     this.#backoffCallsLeft = this.#nextBackoffCalls;
     this.#nextBackoffCalls = Math.min(2 * this.#nextBackoffCalls, BACKOFF_CALLS_MAX);
   }

@@ -15,7 +15,7 @@ import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
 import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingLsmCheckpoint, discardIncomingFiles } from './incoming-tables.ts';
-import { EMPTY_LEVELS, applyLevelsEdit } from './levels.ts';
+import { EMPTY_LEVELS, applyLevelsEdit, sumTableBytes } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
 import { readStateFile } from './state-file.ts';
 import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
@@ -68,6 +68,11 @@ export class LsmStore implements CheckpointStore {
 
   get isCheckpointDue(): boolean {
     return this.engine.isFlushDue;
+  }
+
+  get fileBytes(): number {
+    const { levels, checkpoint } = this.#tree.state;
+    return levels.reduce((bytes, tables) => bytes + sumTableBytes(tables), checkpoint?.bytes ?? 0);
   }
 
   beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {

@@ -10,6 +10,7 @@ import {
   computeKeyRange,
   computeLevelLimit,
   findOverlapping,
+  iterateTables,
 } from './levels.ts';
 import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 
@@ -32,6 +33,8 @@ interface PickInput {
   readonly compactedRevision: number;
   /** Element k is the last key compacted from level k. It lets compactions go through a level round-robin. */
   readonly cursors: readonly (string | undefined)[];
+  /** Whether to pick every table that may hold or hide compacted versions, however few. */
+  readonly isReclaiming?: boolean;
 }
 
 export interface CompactionPlan {
@@ -124,30 +127,24 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in its own level,
  * without the old history.
  */
-function pickHistoryCompaction({ levels, compactedRevision }: PickInput): CompactionPlan | undefined {
+function pickHistoryCompaction({ levels, compactedRevision, isReclaiming }: PickInput): CompactionPlan | undefined {
   let bestTable: LevelTable | undefined;
   let highestRatio = 0;
-  for (const tables of levels) {
-    for (const table of tables) {
-      const ratio = estimateDroppableVersions(table, compactedRevision) / table.meta.versionCount;
-      if (ratio <= highestRatio) continue;
-      bestTable = table;
-      highestRatio = ratio;
-    }
+  for (const table of iterateTables(levels)) {
+    const { level, meta } = table;
+    const ratio = estimateDroppableVersions(table, compactedRevision) / meta.versionCount;
+    if (ratio > highestRatio) [bestTable, highestRatio] = [table, ratio];
+    if (isReclaiming !== true || meta.revisionMin > compactedRevision) continue;
+    const mayHold = meta.obsoleteCount > 0 && table.compactedRevision < compactedRevision;
+    if (mayHold || level === 0 || hasOverlapInDeeperLevel(levels, level, [table])) bestTable ??= table;
   }
   if (bestTable === undefined) return undefined;
   const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
-  if (level === 0) return planMergeDown(levels, 0, at(levels, 0), 'history');
-  if (hasOverlapInDeeperLevel(levels, level, [bestTable])) return planMergeDown(levels, level, [bestTable], 'history');
-  return {
-    reason: 'history',
-    fromLevel: level,
-    toLevel: level,
-    inputs: [bestTable],
-    isDeepest: true,
-    isTrivialMove: false,
-  };
+  const inputs = level === 0 ? at(levels, 0) : [bestTable];
+  if (level === 0 || hasOverlapInDeeperLevel(levels, level, inputs))
+    return planMergeDown(levels, level, inputs, 'history');
+  return { reason: 'history', fromLevel: level, toLevel: level, inputs, isDeepest: true, isTrivialMove: false };
 }
 
 /**
@@ -159,7 +156,9 @@ function estimateDroppableVersions(
   { meta, compactedRevision: compactedRevisionAtWrite }: LevelTable,
   compactedRevision: number,
 ): number {
-  const fromRevision = Math.max(compactedRevisionAtWrite, meta.revisionMin - 1);
+  if (compactedRevision <= compactedRevisionAtWrite) return 0;
+  // The table still has the tombstones of the revision `compactedRevisionAtWrite`.
+  const fromRevision = Math.max(compactedRevisionAtWrite, meta.revisionMin) - 1;
   const toRevision = Math.min(compactedRevision, meta.revisionMax);
   if (meta.obsoleteCount === 0 || toRevision <= fromRevision) return 0;
   if (toRevision === meta.revisionMax) return meta.obsoleteCount;

@@ -193,7 +193,8 @@ describe('history', () => {
     }
     finishBackgroundWork(store.engine);
     const liveVersions = [...model.scan(ALL_KEYS, LATEST_REVISION)];
-    expect(countVersions()).toBe(liveVersions.length);
+    // The deletion at the compacted revision itself stays, because a watch may begin there.
+    expect(countVersions()).toBe(liveVersions.length + 1);
     expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
     expectFilesMatchManifest(fs);

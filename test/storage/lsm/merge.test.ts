@@ -74,7 +74,7 @@ function dropCompactedNaively(
     const isShadowed = all.some(
       (other) => other.key === version.key && other.revision <= compactedRevision && other.revision > version.revision,
     );
-    return !isShadowed && !(isDeepest && isTombstone(version));
+    return !isShadowed && !(isDeepest && isTombstone(version) && version.revision < compactedRevision);
   });
 }
 
@@ -144,7 +144,7 @@ describe('filterVisible()', () => {
 });
 
 describe('dropCompacted()', () => {
-  test('keeps the versions above the compacted revision, and the newest one at or below it unless that is a tombstone at the deepest level', () => {
+  test('keeps the versions above the compacted revision, and the newest one at or below it unless that is an older tombstone at the deepest level', () => {
     for (let seed = 1; seed <= 600; seed++) {
       const random = new Random(seed);
       const { all } = generateRuns(random);
