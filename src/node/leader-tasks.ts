@@ -26,6 +26,8 @@ const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
 /** A full store keeps a history of this fraction of its data. It would free little, and an export or a paged list needs it. */
 const FULL_HISTORY_RATIO = 1 / 32;
+/** A deletion takes no new memory, so its compaction waits this long for the watches that want the previous values. */
+const DELETION_GRACE_MS = 10_000;
 /** The delay before a rejected compaction is proposed again. */
 const RETRY_MS = 200;
 /** One batch of revocations removes about this many leases and keys. A client's write waits behind at most one batch. */
@@ -57,6 +59,12 @@ export class LeaderTasks {
   #revocationIndex: LogIndex = 0;
   #pendingCompaction: PendingCompaction | undefined;
   #compactionRetryMs = -Infinity;
+  /** The size of the keys in the last turn, and how much of the history came from a decrease of that size. */
+  #keyBytes = 0;
+  #deletedBytes = 0;
+  #lastDeletion = { revision: 0, dueMs: 0 };
+  /** The compaction that waits for {@link DELETION_GRACE_MS} to pass. */
+  #deferredCompaction: { readonly revision: number; readonly dueMs: number; readonly bytes: number } | undefined;
   #leasesDueMs = Infinity;
   /** The end of the extra time that this leader gave all leases when it took over. */
   #graceUntilMs = -Infinity;
@@ -76,7 +84,9 @@ export class LeaderTasks {
 
   /** The time at which {@link propose} next has work to do. */
   get deadlineMs(): number {
-    return this.#node.quota.canWrite ? this.#leasesDueMs : Infinity;
+    if (!this.#node.quota.canWrite) return Infinity;
+    const dueMs = this.#deferredCompaction?.dueMs ?? Infinity;
+    return Math.min(this.#leasesDueMs, dueMs > this.#node.nowMs ? dueMs : Infinity);
   }
 
   /** Proposes all due commands if this node leads, and returns whether there were any. Call it after applying entries. */
@@ -88,6 +98,7 @@ export class LeaderTasks {
     // Leadership is tracked even while the disk is not writable, so that a deposed leader stops advancing the lease clock.
     if (leaderTerm !== this.#leaderTerm) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.syncToCheckpoint(nowMs);
+    this.#trackDeletions(nowMs);
     // A node that cannot write rejects renewals. If the previous leader did so, it reports its exhaustion to the new one.
     if (!quota.canWrite || (nowMs < this.#graceUntilMs && raft.isAnyNodeExhausted))
       this.#clock.renewalsRejectedAtMs = nowMs;
@@ -167,6 +178,23 @@ export class LeaderTasks {
     return operations;
   }
 
+  /** Defers the compaction of a large deletion. Followers do so too, because they may lead when it is due. */
+  #trackDeletions(nowMs: number): void {
+    const { revision, compactedRevision, liveBytes, keyCount, historyBytes } = this.#node.machine.store;
+    const keyBytes = liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES;
+    if (keyBytes < this.#keyBytes) this.#lastDeletion = { revision, dueMs: nowMs + DELETION_GRACE_MS };
+    this.#deletedBytes = Math.max(0, this.#deletedBytes + this.#keyBytes - keyBytes);
+    this.#keyBytes = keyBytes;
+    const deferred = this.#deferredCompaction;
+    if (deferred !== undefined && deferred.revision > compactedRevision) return;
+    // Right after a partial compaction, `historyBytes` is too rough to tell how much the later deletions have left.
+    const bytes = deferred ? this.#deletedBytes - deferred.bytes : Math.min(this.#deletedBytes, historyBytes);
+    this.#deletedBytes = this.#lastDeletion.revision > compactedRevision ? bytes : 0;
+    const bytesMax = this.#historyBytesMax;
+    const isLarge = this.#deletedBytes > bytesMax / 2 && (deferred !== undefined || historyBytes > bytesMax);
+    this.#deferredCompaction = isLarge ? { ...this.#lastDeletion, bytes } : undefined;
+  }
+
   /** Returns the revision up to which the history should be compacted, or undefined if no compaction is due. */
   #findCompactionRevision(nowMs: number): number | undefined {
     const { machine, options, checkpoints, raft, memoryQuota } = this.#node;
@@ -181,13 +209,16 @@ export class LeaderTasks {
     const isFull = raft.lacksWriteQuorum || memoryQuota.rejection !== undefined;
     const keptBytes = (liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES) * FULL_HISTORY_RATIO;
     if (isFull && historyBytes < Math.min(keptBytes, HISTORY_BYTES_MAX)) return undefined;
-    // Even if `historyBytes` is 0, the engine may hold the versions that the compacted revision has replaced.
+    // Even if `historyBytes` is 0, the engine may hold the tombstones of the compacted revision.
     if (bytesMax === 0 && (historyBytes > 0 || compactedRevision > 0)) return revision;
-    if (historyBytes <= bytesMax) return undefined;
+    const deferred = this.#deferredCompaction;
+    if (deferred !== undefined && nowMs >= deferred.dueMs) return deferred.revision;
+    const graceBytes = deferred === undefined || isFull ? 0 : this.#deletedBytes;
+    if (historyBytes <= bytesMax + graceBytes) return undefined;
     const middleRevision = Math.ceil((compactedRevision + revision) / 2);
     // If a few values are large, compacting half of the revisions may free hardly any bytes. The engine therefore computes the
-    // revision that frees enough. That revision is incremented, because a compaction keeps the changes at its own revision.
-    const neededRevision = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
+    // revision that frees enough.
+    const neededRevision = checkpoints.engine.findCompactionRevision?.(bytesMax / 2 + graceBytes) ?? 0;
     return Math.min(revision, Math.max(middleRevision, neededRevision));
   }
 

@@ -44,6 +44,6 @@ export class StepwiseCheckpointWriter implements CheckpointWriter {
   abort(): void {
     if (this.#outcome !== undefined || this.#failure !== undefined) return;
     this.#outcome = 'aborted';
-    this.#steps.return();
+    this.#steps.return(undefined);
   }
 }
