@@ -9,11 +9,11 @@ import type { CheckpointWriter } from './checkpoint.ts';
  */
 export class StepwiseCheckpointWriter implements CheckpointWriter {
   writtenBytes: number = 0;
-  readonly #steps: Generator<undefined, void>;
+  readonly #steps: Generator<undefined, unknown>;
   #outcome: 'durable' | 'aborted' | undefined;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(steps: Generator<undefined, void>) {
+  constructor(steps: Generator<undefined, unknown>) {
     this.#steps = steps;
     steps.next();
   }

@@ -172,8 +172,8 @@ describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'um
       await fill(10_000, 4);
       await deleteDataAndWrite();
       // The three nodes share the disk of 48 MiB, and each preallocates up to 1 MiB of its log.
-      const { header } = JSON.parse(await call('kv/range', { key: btoa('a') })) as { header: { revision: string } };
-      await call('kv/compaction', { revision: header.revision });
+      const revision = /"revision":"(\d+)"/.exec(await call('kv/range', { key: btoa('a') }))?.[1];
+      await call('kv/compaction', { revision });
       await vi.waitFor(async () => {
         for (const node of [0, 1, 2]) expect(await call('maintenance/defragment', {}, node)).toBe('{}');
         const { blocks, bavail, bsize } = statfsSync(directory);
