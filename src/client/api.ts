@@ -220,12 +220,12 @@ export interface ClusterClient {
   increment(key: Data, by?: number): Promise<number>;
   /**
    * Calls `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
-   * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
+   * unreachable. Waiters are served in order of arrival. The lock is released when `run` ends. If the process dies, the lock expires
+   * `ttlMs` after its last renewal. Locks are not reentrant: a call for the same lock from within `run` waits, and emits a warning.
    * `run` must await everything it starts. Code that still uses a client after the release causes a process warning.
    *
    * @returns the result of `run`
-   * @throws OxideError `bad_request` when `run` requests the same lock again (locks are not reentrant), or when a key `name`
-   * already exists and is not a lock
+   * @throws OxideError `bad_request` when a key `name` already exists and is not a lock
    * @example
    * await client.lock('locks/report', async (signal, token, store) => {
    *   const response = await fetch('https://example.com/report', { signal });
@@ -234,8 +234,9 @@ export interface ClusterClient {
    */
   lock<T>(name: Data, run: LockCallback<T>, options?: LockOptions): Promise<T>;
   /**
-   * Closes the client, releases its locks and aborts their signals. Writes that were already sent fail with `unknown`, and all
-   * other pending requests with `closed`. Calling it again has no effect.
+   * Closes the client. It first aborts the signals of its locks, and releases each lock when its callback has ended, or after a
+   * third of `ttlMs` but at most 3.3 s. It does not wait for a callback that called it. Then writes that were already sent fail
+   * with `unknown`, and all other pending requests with `closed`. Calling it again has no effect.
    *
    * @example
    * await client.close();

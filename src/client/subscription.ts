@@ -68,6 +68,15 @@ export class Subscription {
     return undefined;
   }
 
+  /** Resolves when a key of the range is deleted, or after {@link end}. It then ends the subscription. */
+  async waitForDeletion(): Promise<void> {
+    try {
+      while (!this.#isEnded) if ((await this.next())?.changes.some(({ version }) => version === 0) === true) return;
+    } finally {
+      this.end();
+    }
+  }
+
   /** Ends the subscription, even while a call of {@link next} is pending. It is idempotent. */
   end(): void {
     this.#isEnded = true;

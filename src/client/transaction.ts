@@ -32,7 +32,7 @@ import {
 } from '../kv/operation.ts';
 import { type Clock, sleepFor } from './clock.ts';
 import { parseData, buildSetOperation, decodeTextValue } from './data.ts';
-import { throwIfTooLarge } from './dispatcher.ts';
+import { type RequestOptions, throwIfTooLarge } from './dispatcher.ts';
 import { checkOperationLimits } from '../net/limits.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import type { KeyQueues } from './key-queue.ts';
@@ -40,7 +40,7 @@ import type { KeyQueues } from './key-queue.ts';
 /** The part of a client that a transaction needs to read from and write to one cluster. */
 export interface StoreConnection {
   readonly query: (query: Query) => Promise<QueryResult>;
-  readonly executeOperation: (operation: Operation) => Promise<OperationResult>;
+  readonly executeOperation: (operation: Operation, options?: RequestOptions) => Promise<OperationResult>;
 }
 
 /** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */

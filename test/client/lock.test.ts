@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, createLockTokenCompare } from '../../src/kv/operation.ts';
-import { encodeUtf8, fromLatin1 } from '../../src/lib/bytes.ts';
+import { fromLatin1 } from '../../src/lib/bytes.ts';
 import { FAKE_CLOCK, FakePort, useFakeTimers, openSession, advanceTime } from './support.ts';
 
 useFakeTimers();
@@ -17,19 +17,21 @@ class LockClient {
   pausedMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
+  readonly #transport = new PortTransport();
+  readonly client = new StoreClient(this.#transport, {
+    clock: { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + this.pausedMs },
+    timeoutMs: 60_000,
+  });
 
   static async start(): Promise<LockClient> {
     const lockClient = new LockClient();
-    const transport = new PortTransport();
-    const clock = { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + lockClient.pausedMs };
-    const client = new StoreClient(transport, { clock, timeoutMs: 60_000 });
-    transport.attach(1, lockClient.port);
-    transport.setLeader(1);
+    lockClient.#transport.attach(1, lockClient.port);
+    lockClient.#transport.setLeader(1);
     const holdForever = (signal: AbortSignal, token: number): Promise<never> => {
       Object.assign(lockClient, { signal, token });
       return new Promise(() => {});
     };
-    void client.lock('job', holdForever, { ttlMs: TTL_MS });
+    void lockClient.client.lock('job', holdForever, { ttlMs: TTL_MS });
     await openSession(lockClient.port);
     return lockClient;
   }
@@ -97,34 +99,25 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   const frameCount = lockClient.port.frames.length;
   await advanceTime(61_000);
   expect(lockClient.port.frames.length).toBeGreaterThan(frameCount);
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 0)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 0));
   const keyValue = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
   await lockClient.respond(8, [keyValue]);
   expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
   // The lock has expired just before the renewal.
   await lockClient.respond(9, []);
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 0)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 0));
   await lockClient.respond(10);
   expect(lockClient.token).toBe(10);
 });
 
-test('waits, without polling, for a lock that another client holds', async () => {
+test('a renewal overtakes the writes that wait in the client', async () => {
   const lockClient = await LockClient.start();
-  const { port } = lockClient;
-  const value = encodeUtf8('another');
-  const keyValue = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
-  await lockClient.respond(7, [keyValue]);
-  const frameCount = port.frames.length;
-  await advanceTime(60_000);
-  expect(port.frames).toHaveLength(frameCount);
-  expect(port.watchItems).toMatchObject([{ kind: 'watch', id: 1, watch: { after: 7 } }]);
-  port.sendWatchEvent(1, {
-    kind: 'changes',
-    revision: 9,
-    changes: [{ ...keyValue, modRevision: 9, version: 0 }],
-  });
+  await lockClient.respond(5);
+  // Only the first four of these writes fit into the client's limit of bytes in flight.
+  for (let i = 0; i < 6; i++) void lockClient.client.set('large', new Uint8Array(1_100_000));
+  await advanceTime(TTL_MS * 0.45);
+  const result = { kind: 'put', revision: 6, previous: undefined } as const;
+  lockClient.port.reply(lockClient.port.lastRequest.id, { kind: 'done', index: 6, result });
   await advanceTime();
-  expect(port.watchItems).toMatchObject([{ kind: 'watch' }, { kind: 'cancel', id: 1 }]);
-  await lockClient.respond(10);
-  expect(lockClient.token).toBe(10);
+  expect(lockClient.port.frames.at(-1)).toMatchObject([{ request: { operation: { kind: 'txn' } } }, {}]);
 });

@@ -1,8 +1,57 @@
 /** Tests of locks that one cluster and a sharded store must both pass. */
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { AsyncResource } from 'node:async_hooks';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
+
+/**
+ * Checks that waiters get a lock in the order in which they arrived, that a cancelled waiter leaves the queue, and that a holder
+ * that asks again comes last.
+ *
+ * @param clusters one client for each cluster of the store
+ */
+export async function expectOrderOfArrival(
+  clients: readonly ClusterClient[],
+  clusters: readonly ClusterClient[],
+): Promise<void> {
+  const expectWaiters = (count: number): Promise<void> =>
+    vi.waitFor(
+      async () =>
+        expect((await Promise.all(clusters.map((each) => each.scan(LOCK_QUEUE_PREFIX)))).flat()).toHaveLength(count),
+      { timeout: 20_000, interval: 5 },
+    );
+  const order: (number | string)[] = [];
+  const calls: Promise<unknown>[] = [];
+  const controller = new AbortController();
+  const arrive = async (i: number): Promise<void> => {
+    const options = i === 2 ? { signal: controller.signal } : {};
+    calls.push(
+      at(clients, i % clients.length)
+        .lock('fair', () => order.push(i), options)
+        .catch(() => order.push('cancelled')),
+    );
+    await expectWaiters(i + 1);
+  };
+  // The waiters are started outside the callback's async context, so that they are not nested calls.
+  const arriveOutsideLock = AsyncResource.bind(arrive);
+  await at(clients, 0).lock(
+    'fair',
+    async () => {
+      for (let i = 0; i < 7; i++) await arriveOutsideLock(i);
+      // The queue of one lock does not hold up a lock whose name is a prefix of its name.
+      await at(clients, 0).lock('fai', () => undefined);
+      controller.abort();
+      await expectWaiters(6);
+    },
+    { ttlMs: 600_000 },
+  );
+  await at(clients, 0).lock('fair', () => order.push('again'));
+  await Promise.all(calls);
+  expect(order).toEqual(['cancelled', 0, 1, 3, 4, 5, 6, 'again']);
+  await expectWaiters(0);
+}
 
 /** Tests work that outlives its lock, on each kind of store. */
 export function describeLateWork(stores: readonly (readonly [name: string, clusterCount: number])[]): void {

@@ -2,8 +2,8 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
-import type { FencedClient } from '../../src/index.ts';
-import { describeLateWork } from './lock-suite.ts';
+import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
+import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 
 test('applications that elect their leader with a lock elect a new one after a long outage of the cluster', async () => {
   const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
@@ -41,6 +41,17 @@ test('applications that elect their leader with a lock elect a new one after a l
   for (const node of virtualCluster.nodes) void node.restart();
   expect(await time.runFor(60_000, () => electedNames.length === 2)).toBe(true);
   expect(failures).toEqual([]);
+});
+
+test('a lock on shards serves its waiters in order of arrival', async () => {
+  const clusters = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1 })));
+  const openShards = (): ClusterClient[] => clusters.map((cluster) => cluster.client());
+  const clients = [sharded(openShards()), sharded(openShards())];
+  onTestFinished(async () => {
+    await Promise.all(clients.map((client) => client.close()));
+    await Promise.all(clusters.map((cluster) => cluster.stop()));
+  });
+  await expectOrderOfArrival(clients, openShards());
 });
 
 describeLateWork([['shards', 2]]);

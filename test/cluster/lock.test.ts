@@ -1,10 +1,13 @@
 /** Tests the guarantees of locks against a real cluster. Tests that need long waits use virtual time. */
+import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
+import { LIMITS } from '../../src/net/protocol.ts';
 import { listTransports } from '../support/transports.ts';
-import { describeLateWork } from './lock-suite.ts';
+import { captureWarnings } from '../sim/harness/failure.ts';
+import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
 
 /** This time to live is far longer than any test waits. */
@@ -18,14 +21,14 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
-/** Takes a lock and keeps it. */
+/** Takes a lock and keeps it until its signal is aborted. */
 function holdLock(client: ClusterClient, name: string): Promise<AbortSignal> {
   return new Promise((resolve, reject) => {
-    const holdForever = (signal: AbortSignal): Promise<never> => {
+    const hold = (signal: AbortSignal): Promise<unknown> => {
       resolve(signal);
-      return new Promise(() => {});
+      return once(signal, 'abort');
     };
-    client.lock(name, holdForever, LONG_TTL).catch(reject);
+    client.lock(name, hold, LONG_TTL).catch(reject);
   });
 }
 
@@ -87,6 +90,12 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open
     expect(await catchErrorCode(other.get('a'))).toBe('closed');
   });
 
+  test('serves its waiters in order of arrival', async () => {
+    const [client, other] = await Promise.all([open(), open()]);
+    await expectOrderOfArrival([client, other], [client]);
+    await Promise.all([client.close(), other.close()]);
+  });
+
   test('stops waiting when aborted, and is not acquired later', async () => {
     const client = await open();
     const holder = await open();
@@ -114,21 +123,50 @@ class JsdomLikeSignal extends EventTarget implements AbortSignal {
 }
 
 describe('lock()', () => {
-  test('rejects a call for the same lock from inside its callback, but not after the callback has ended', async () => {
+  test('lets a call for the same lock from inside its callback wait, and warns once', async () => {
+    const client = cluster.client();
+    const nestedCalls: Promise<number>[] = [];
+    const warnings = await captureWarnings(async () => {
+      await client.lock('a', async () => {
+        await client.lock('b', () =>
+          nestedCalls.push(...[1, 2].map(() => client.lock('a', () => client.increment('nested')))),
+        );
+        expect(await client.getText('nested')).toBeUndefined();
+      });
+      expect(await Promise.all(nestedCalls)).toEqual([1, 2]);
+    });
+    expect(warnings).toMatch(/^The lock .a. is requested from within its own callback.*$/);
+  });
+
+  test('is released at once if its callback closes the client', async () => {
+    const [client, other] = [cluster.client(), cluster.client()];
+    const closeAndRead = async (): Promise<unknown> => {
+      await client.close();
+      return other.get('closing');
+    };
+    expect(await client.lock('closing', closeAndRead, LONG_TTL)).toBeUndefined();
+  });
+
+  test('excludes and wakes its waiters if its name is too long for the keys of a queue', async () => {
+    const client = cluster.client();
+    const name = 'n'.repeat(LIMITS.putKeyBytesMax);
+    const work = async (): Promise<void> =>
+      void (await client.set('long', String(Number((await client.getText('long')) ?? 0) + 1)));
+    await Promise.all([1, 2, 3].map(() => client.lock(name, work, LONG_TTL)));
+    expect(await client.getText('long')).toBe('3');
+  });
+
+  test('does not warn about a call for the same lock after the callback has ended', async () => {
     const client = cluster.client();
     const resolvers: (() => void)[] = [];
     let laterLock: Promise<string> | undefined;
-    await client.lock('a', async () => {
-      await sleep(1);
-      await client.lock('b', async () => {
-        await expect(client.lock('a', () => undefined)).rejects.toThrow('its caller already holds this lock');
-      });
+    await client.lock('a', () => {
       laterLock = new Promise<void>((resolve) => void resolvers.push(resolve)).then(() =>
         client.lock('a', () => 'again'),
       );
     });
     for (const resolve of resolvers) resolve();
-    expect(await laterLock).toBe('again');
+    expect(await captureWarnings(async () => expect(await laterLock).toBe('again'))).toBe('');
   });
 
   test('acquires the lock of a dead holder when its time to live has expired', async () => {

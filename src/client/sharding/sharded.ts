@@ -16,7 +16,7 @@ import { assert, at, defined } from '../../lib/assert.ts';
 import { fromLatin1, getPrefixEnd } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { type OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
-import { type KeyRange, createPrefixRange, getSingleKey } from '../../lib/key-range.ts';
+import { type KeyRange, createPrefixRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
 import { type NoOptions, checkFunction, checkNoOptions } from '../../lib/options.ts';
 import { iterateAbortable } from '../abort.ts';
 import { type Clock, waitAtMost } from '../clock.ts';
@@ -368,13 +368,13 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
     super(shards);
     const { twoPhaseCommit, clock } = shards;
     this.#shards = shards;
+    const findShard = async (range: KeyRange): Promise<number> => at((await shards.open(range)).listShards(range), 0);
     this.#locks = new Locks({
       executeTxn: async (txn) => {
         const { range } = at(txn.compares, 0);
-        const shard = at((await shards.open(range)).listShards(range), 0);
-        return twoPhaseCommit.write(shard, range, txn);
+        return twoPhaseCommit.write(await findShard(range), range, txn);
       },
-      subscribe: (request) => shards.getClient(at(shards.listShards(request.range), 0)).subscribe(request),
+      openStore: async (key) => shards.getClient(await findShard(createSingleKeyRange(key))),
       createFencedClient: (key, token, markLockLost) => new ShardedKeyClient(shards, { key, token, markLockLost }),
       clock,
     });

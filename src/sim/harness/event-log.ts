@@ -1,4 +1,5 @@
 /** Records the events of a run: the requests, responses and output of each process, and the injected faults. */
+import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
 import { describeCommand } from '../../kv/describe.ts';
 import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -157,8 +158,11 @@ function isRevisionQuery(query: Query): boolean {
 
 /** Describes a request in terms of the client's methods. The text is empty for the client's internal requests. */
 function formatRequest(request: Request): string {
-  if (request.kind === 'query') return formatQuery(request.query);
   const operation = decodeWriteOperation(request)?.operation;
+  const step = request.kind === 'query' ? request.query : operation;
+  const { range } = (step?.kind === 'txn' ? step.compares[0] : step?.kind === 'deleteRange' ? step : undefined) ?? {};
+  if (range?.start.startsWith(LOCK_QUEUE_PREFIX) === true) return '';
+  if (request.kind === 'query') return formatQuery(request.query);
   return operation === undefined ? '' : formatOperation(operation);
 }
 

@@ -38,3 +38,21 @@ async function runLockCompetition({ spawn }: Simulation): Promise<void> {
 test('the signal of a lock is aborted before another process acquires the lock', async () => {
   await simulate({ seeds: 7 }, runLockCompetition);
 });
+
+test('waiters that crash and pause never lead to two holders, or to a token that goes back', async () => {
+  await simulate({ seeds: 3 }, async ({ spawn }) => {
+    let previous: { readonly signal: AbortSignal; readonly token: number } | undefined;
+    const work = async (signal: AbortSignal, token: number): Promise<void> => {
+      // The signal of a holder is aborted once its lock is released or may have expired, even if its process is stopped.
+      if (previous?.signal.aborted === false) throw new Error(`${previous.token} and ${token} both hold the lock`);
+      if (token <= (previous?.token ?? 0)) throw new Error(`The token ${token} came after ${previous?.token}`);
+      previous = { signal, token };
+      await sleep(600 * Math.random());
+    };
+    const takeTurns = async ({ client }: ProcessContext): Promise<never> => {
+      for (;;) await client.lock('job', work, { ttlMs: 2000 });
+    };
+    for (const name of ['anna', 'ben', 'cleo']) spawn(name, takeTurns, { restarts: true });
+    await sleep(6000);
+  });
+});
