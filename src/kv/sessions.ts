@@ -64,7 +64,7 @@ export class SessionTable {
   open(id: number): void {
     const session = this.#sessions.get(id);
     if (session !== undefined) return this.#touch(session);
-    if (this.#sessions.size >= SESSIONS_MAX) this.#evictOldest();
+    if (this.#sessions.size >= SESSIONS_MAX) this.evictOldest();
     this.#add({ id, ackedBelow: 0, responses: new InFlightMap(), bytes: 0 });
   }
 
@@ -101,7 +101,7 @@ export class SessionTable {
     session.responses.set(commandSession.seq, response);
     session.bytes += bytes;
     this.bytes += bytes;
-    while (this.bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
+    while (this.bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.evictOldest();
   }
 
   /** Iterates over all sessions, least recently used first. The table must not change during the iteration. */
@@ -160,9 +160,10 @@ export class SessionTable {
     this.bytes -= bytesBefore - session.bytes;
   }
 
-  #evictOldest(): void {
+  evictOldest(): void {
     for (const session of this.#sessions.values()) {
       this.#sessions.delete(session.id);
+      if (session === this.#lastUsedSession) this.#lastUsedSession = undefined;
       this.bytes -= session.bytes;
       return;
     }

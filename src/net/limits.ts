@@ -29,6 +29,7 @@ function findExceededLimit(request: Request): string | undefined {
       if (command.budget !== undefined)
         throw new CorruptionError('Only the leader may set the work budget of a log entry');
       if (command.operation.kind === 'leaseClock') throw new CorruptionError('Only the leader may log the lease time');
+      if (command.operation.kind === 'evictSessions') throw new CorruptionError('Only the leader may evict sessions');
       return checkOperationLimits(command.operation);
     }
     case 'changeMembers':

@@ -14,6 +14,7 @@ import type { RequestOutcome, Proposal } from '../raft/messages.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
+import type { MemoryQuota } from './memory-quota.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 export const HISTORY_REVISIONS = 100_000;
@@ -28,7 +29,10 @@ const HISTORY_RATIO_MAX = 1 / 4;
 const FULL_HISTORY_RATIO = 1 / 32;
 /** A deletion takes no new memory, so its compaction waits this long for the watches that want the previous values. */
 const DELETION_GRACE_MS = 10_000;
-/** The delay before a rejected compaction is proposed again. */
+/** Nobody can delete abandoned sessions, so a nearly full store evicts the sessions beyond this fraction of its usage. */
+const FULL_SESSIONS_RATIO = 1 / 16;
+const SESSION_BYTES_MIN = 2 ** 16;
+/** The delay before a rejected compaction or eviction is proposed again. */
 const RETRY_MS = 200;
 /** One batch of revocations removes about this many leases and keys. A client's write waits behind at most one batch. */
 const REVOKED_ITEMS_MAX = 2048;
@@ -42,10 +46,10 @@ interface PendingCompaction {
 interface LeaderTasksContext {
   readonly options: Pick<NodeOptions, 'raft' | 'historyRevisions' | 'historyBytesMax'>;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
-  readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'findDueCompaction'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases' | 'sessionBytes' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'isAnyNodeExhausted' | 'step'>;
-  readonly memoryQuota: { readonly spareBytes: number; readonly rejection: string | undefined };
-  readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes'>;
+  readonly memoryQuota: Pick<MemoryQuota, 'spareBytes' | 'usage'>;
+  readonly quota: Pick<DiskQuota, 'canWrite' | 'writeBlockReason' | 'spareBytes' | 'usage'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -59,6 +63,7 @@ export class LeaderTasks {
   #revocationIndex: LogIndex = 0;
   #pendingCompaction: PendingCompaction | undefined;
   #compactionRetryMs = -Infinity;
+  #evictionRetryMs = -Infinity;
   /** The size of the keys in the last turn, and how much of the history came from a decrease of that size. */
   #keyBytes = 0;
   #deletedBytes = 0;
@@ -91,7 +96,7 @@ export class LeaderTasks {
 
   /** Proposes all due commands if this node leads, and returns whether there were any. Call it after applying entries. */
   propose(nowMs: number): boolean {
-    const { raft, machine, quota } = this.#node;
+    const { raft, machine, quota, memoryQuota } = this.#node;
     // The last entry in a leader's log is from its own term.
     const term = raft.isLeader ? raft.log.last.term : undefined;
     const leaderTerm = raft.log.term(machine.appliedIndex) === term ? term : undefined;
@@ -105,6 +110,12 @@ export class LeaderTasks {
     if (leaderTerm === undefined || !quota.canWrite) return false;
     const leaseOperations = this.#collectLeaseOperations(nowMs);
     const proposals = leaseOperations.map((operation) => this.#createProposal(operation));
+    const { level, usedBytes } = memoryQuota.usage.level === 'ok' ? quota.usage : memoryQuota.usage;
+    const bytesMax = Math.max(SESSION_BYTES_MIN, Math.floor(usedBytes * FULL_SESSIONS_RATIO));
+    if (level !== 'ok' && machine.sessionBytes > bytesMax && nowMs >= this.#evictionRetryMs) {
+      this.#evictionRetryMs = nowMs + RETRY_MS;
+      proposals.push(this.#createProposal({ kind: 'evictSessions', bytesMax }));
+    }
     const revision = this.#findCompactionRevision(nowMs);
     if (revision !== undefined) {
       const proposal = this.#createProposal({ kind: 'compact', revision });
@@ -206,7 +217,7 @@ export class LeaderTasks {
     if (dueRevision !== undefined) return dueRevision;
     const bytesMax = this.#historyBytesMax;
     if (revision === compactedRevision) return undefined;
-    const isFull = raft.lacksWriteQuorum || memoryQuota.rejection !== undefined;
+    const isFull = raft.lacksWriteQuorum || memoryQuota.usage.level === 'full';
     const keptBytes = (liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES) * FULL_HISTORY_RATIO;
     if (isFull && historyBytes < Math.min(keptBytes, HISTORY_BYTES_MAX)) return undefined;
     // Even if `historyBytes` is 0, the engine may hold the tombstones of the compacted revision.

@@ -179,6 +179,7 @@ describe('the codecs of operations, queries and results', () => {
       [{ kind: 'leaseRevoke', id: 1n, leaderAppliedIndex: 2 }, `1701${i64(1)}02`],
       [{ kind: 'leaseClock', clockMs: 1, leaderAppliedIndex: 2 }, '190102'],
       [{ kind: 'compactAtZero' }, '1a'],
+      [{ kind: 'evictSessions', bytesMax: 1 }, '1b01'],
     ];
     for (const [operation, hex] of storedOperations) expect(toHex(OPERATION.encode(operation))).toBe(hex);
     const storedResults: readonly (readonly [OperationResult, string])[] = [

@@ -149,6 +149,11 @@ describe('a write that a node accepts', () => {
     expect(validateRequest(createWriteRequest(operation))).toMatchObject({ code: 'bad_request' });
   });
 
+  test('cannot evict the sessions of other clients', () => {
+    const request = createWriteRequest({ kind: 'evictSessions', bytesMax: 0 });
+    expect(validateRequest(request)).toMatchObject({ code: 'bad_request' });
+  });
+
   test('can be applied without an exception, even if it was built from corrupted bytes', () => {
     const random = new Random('writes from outside');
     const session = { id: 1, seq: 1, ackedBelow: 0 };

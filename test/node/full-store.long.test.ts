@@ -221,7 +221,7 @@ describe('the memory quota', () => {
     for (let i = 0; i < 100; i++) expect(store.write(createPut('key', VALUE))).toMatchObject(DONE);
   });
 
-  test('counts leases, and the responses in sessions', () => {
+  test('counts leases, and evicts a session before its responses fill the store', () => {
     const leases = new TestStore({ nodes: 1, memoryBytesMax: QUOTA_BYTES });
     expect(leases.fill((i) => ({ kind: 'leaseGrant', id: BigInt(i + 1), ttlSeconds: 1000 }))).toBeGreaterThan(100);
     const sessions = new TestStore({ nodes: 1, memoryBytesMax: QUOTA_BYTES });
@@ -231,7 +231,9 @@ describe('the memory quota', () => {
     const replies = Array.from({ length: 30 }, (_, i) =>
       sessions.network.submitAndWait(1, createWriteRequest(put, { id, seq: i + 1, ackedBelow: 0 })),
     );
-    expect(replies.at(-1)).toMatchObject(FULL);
+    expect(replies[5]).toMatchObject(DONE);
+    expect(replies.at(-1)).toMatchObject({ code: 'session_expired' });
+    expect(sessions.write(put)).toMatchObject(DONE);
   });
 
   test('is not overrun by writes that arrive at once', () => {

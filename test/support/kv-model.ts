@@ -155,6 +155,8 @@ export class KvModel {
         for (const keyValue of allKeyValues) if (keyValue.lease === operation.id) this.#remove(keyValue);
         return { kind, id, revision: this.#getPendingRevision() };
       }
+      case 'evictSessions':
+        break;
       case 'leaseClock':
         if (operation.clockMs < this.#clockMs) break;
         this.#clockMs = operation.clockMs;

@@ -108,6 +108,7 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
     case 'compactAtZero':
     case 'leaseKeepAlive':
     case 'leaseClock':
+    case 'evictSessions':
       return rejectUnsupported(operation.kind);
     default:
       return unreachable(operation);
