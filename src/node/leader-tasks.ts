@@ -70,6 +70,7 @@ export class LeaderTasks {
   #lastDeletion = { revision: 0, dueMs: 0 };
   /** The compaction that waits for {@link DELETION_GRACE_MS} to pass. */
   #deferredCompaction: { readonly revision: number; readonly dueMs: number; readonly bytes: number } | undefined;
+  #largeDeletionRevision: number | undefined;
   #leasesDueMs = Infinity;
   /** The end of the extra time that this leader gave all leases when it took over. */
   #graceUntilMs = -Infinity;
@@ -198,6 +199,7 @@ export class LeaderTasks {
     this.#keyBytes = keyBytes;
     const deferred = this.#deferredCompaction;
     if (deferred !== undefined && deferred.revision > compactedRevision) return;
+    if (deferred !== undefined) this.#largeDeletionRevision = compactedRevision;
     // Right after a partial compaction, `historyBytes` is too rough to tell how much the later deletions have left.
     const bytes = deferred ? this.#deletedBytes - deferred.bytes : Math.min(this.#deletedBytes, historyBytes);
     this.#deletedBytes = this.#lastDeletion.revision > compactedRevision ? bytes : 0;
@@ -208,7 +210,7 @@ export class LeaderTasks {
 
   /** Returns the revision up to which the history should be compacted, or undefined if no compaction is due. */
   #findCompactionRevision(nowMs: number): number | undefined {
-    const { machine, options, checkpoints, raft, memoryQuota } = this.#node;
+    const { machine, options, checkpoints, raft, quota, memoryQuota } = this.#node;
     const { revision, compactedRevision, historyBytes, liveBytes, keyCount } = machine.store;
     const index = this.#pendingCompaction?.index;
     if (index !== undefined && machine.appliedIndex >= index) this.#pendingCompaction = undefined;
@@ -222,6 +224,8 @@ export class LeaderTasks {
     if (isFull && historyBytes < Math.min(keptBytes, HISTORY_BYTES_MAX)) return undefined;
     // Even if `historyBytes` is 0, the engine may hold the tombstones of the compacted revision.
     if (bytesMax === 0 && (historyBytes > 0 || compactedRevision > 0)) return revision;
+    // Those of a large deletion must leave the files before they fill the disk.
+    if (compactedRevision === this.#largeDeletionRevision && quota.usage.level !== 'ok') return compactedRevision + 1;
     const deferred = this.#deferredCompaction;
     if (deferred !== undefined && nowMs >= deferred.dueMs) return deferred.revision;
     const graceBytes = deferred === undefined || isFull ? 0 : this.#deletedBytes;
