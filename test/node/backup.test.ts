@@ -4,16 +4,16 @@
  */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
-import { concatBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
+import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32c } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../src/kv/etcd-rows.ts';
 import { type Operation, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../src/kv/operation.ts';
-import type { Backup } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { BoltReader } from '../../src/storage/bolt-reader.ts';
+import type { BoltReader } from '../../src/storage/bolt-reader.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
+import { readBackup } from '../support/backups.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
@@ -51,22 +51,6 @@ function startWithHistory(storage: StorageChoice): {
 function queryHash(network: NodeNetwork, query: { readonly kind: 'hash'; readonly revision: number }): QueryResult {
   const reply = network.submitAndWait(1, { kind: 'query', query });
   return reply.kind === 'read' ? reply.result : expect.fail(reply.kind);
-}
-
-/** Reads a backup to its end. */
-function readBackup(backup: Backup, betweenSteps: () => void = () => undefined): BoltReader {
-  const parts: Uint8Array[] = [];
-  for (;;) {
-    const step = backup.next();
-    if (step?.kind === 'error') expect.fail(step.message);
-    if (step !== undefined) parts.push(step.bytes.slice());
-    if (step?.remainingBytes === 0) break;
-    betweenSteps();
-  }
-  backup.close();
-  const file = concatBytes(parts);
-  const view = (offset: number, length: number): Uint8Array => file.subarray(offset, offset + length);
-  return new BoltReader({ size: () => file.length, read: view }, 'backup');
 }
 
 /** Computes the hash as etcd does. Up to the compacted revision, it skips every version that is not the newest one of its key. */

@@ -26,3 +26,22 @@ test('a store that only grows saves a snapshot when its log is as large as the p
   expect(addKeys(restarted, 'c', 18)).toBe(firstIndex);
   expect(addKeys(restarted, 'd', 5)).toBeGreaterThan(firstIndex);
 });
+
+test('disk space is reserved for the data that are added while a snapshot is written', () => {
+  const solo = new SoloNode({ voters: [1] });
+  solo.fs.capacityBytes = 100 * 2 ** 20;
+  solo.runTurns(10_000);
+  addKeys(solo, 'a', 8);
+  const readSpareBytes = (): number => {
+    const { quotaBytes = 0, quotaUsedBytes } = solo.node.status();
+    return quotaBytes - quotaUsedBytes;
+  };
+  const spareBytes = readSpareBytes();
+  solo.submit({ kind: 'compact' });
+  solo.node.turn(solo.nowMs);
+  solo.submit(createWriteRequest(createPut('b', 'v'.repeat(1_000_000))));
+  for (let i = 0; i < 2; i++) solo.node.turn((solo.nowMs += 60));
+  expect(solo.node.status()).toMatchObject({ keys: 9, snapshotIndex: 0 });
+  // The value takes space once in the log, and once in the next snapshot.
+  expect(spareBytes - readSpareBytes()).toBeGreaterThan(2_000_000);
+});
