@@ -1,4 +1,5 @@
 /** Logs the events and warnings of the commands that run as servers. */
+import { computeHeapQuota } from '../cluster/heap-quota.ts';
 import type { ClusterHandle } from '../cluster/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import { type ClusterEvent, formatEvent } from '../cluster/view.ts';
@@ -11,8 +12,9 @@ type ClusterEventSource = Pick<ClusterHandle, 'onEvent'>;
 /** The kinds of events that are printed on standard error. */
 const WARNING_KINDS: ReadonlySet<string> = new Set(['disk', 'ports']);
 
-/** Prints warnings about ports and disks. `startedMs` has the same meaning as in {@link printEvents}. */
+/** Prints warnings about the heap, ports and disks. `startedMs` has the same meaning as in {@link printEvents}. */
 export function printWarnings(source: ClusterEventSource, startedMs: number, err: CliOutput): void {
+  if (computeHeapQuota(1) < 50 * 2 ** 20) err.line('Warning: a node needs a heap of 128 MiB (--max-old-space-size)');
   source.onEvent((event) => {
     if (!WARNING_KINDS.has(event.kind)) return;
     err.line(event.node === 0 ? `Warning: ${event.text}` : formatEventLine(event, startedMs));

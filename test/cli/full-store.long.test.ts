@@ -150,6 +150,7 @@ describe('a full heap', () => {
   test('is prevented on the node that has the smallest one', async () => {
     await startNodes('memory', [2]);
     expect(await fill(100_000, 4)).toBeLessThan(200);
+    expect(servers.map(({ err }) => err.includes('needs a heap of 128 MiB'))).toEqual([false, false, true]);
     await deleteDataAndWrite();
   }, 120_000);
 });
