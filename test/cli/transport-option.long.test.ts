@@ -19,7 +19,7 @@ test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', a
   });
   try {
     await until('a leader is reported', () => context.outSink.text.includes('leader'));
-    expect(start).toHaveBeenCalledWith(expect.objectContaining({ transport: 'tcp' }));
+    expect(start.mock.calls).toMatchObject([[{ transport: 'tcp' }, expect.any(String)]]);
   } finally {
     signals.dispatchEvent(new Event('stop'));
     await exitCode;
