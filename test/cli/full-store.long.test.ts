@@ -10,7 +10,9 @@ import { findFreePorts } from '../support/ports.ts';
 import { probeMount, requireKernel } from '../support/requirements.ts';
 import { CliProcess } from './processes.ts';
 
-const TTL_MS = 4000;
+const TTL_MS = 6000;
+/** A renewal must finish within a quarter of this. Beside the other long tests, a node may get only a tenth of a core. */
+const LOCK_TTL_MS = 24_000;
 const WAIT = { timeout: 30_000, interval: 100 };
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 const SMALL_HEAP = { NODE_OPTIONS: '--max-old-space-size=48' };
@@ -99,6 +101,18 @@ async function expectAlarm(): Promise<void> {
   await vi.waitFor(async () => expect(await call('maintenance/alarm', {})).toContain('NOSPACE'), WAIT);
 }
 
+/** Waits until the lease would have expired without renewals, and until the lock has been renewed. */
+async function expectRenewals(): Promise<void> {
+  const readLockRevision = async (): Promise<number> => {
+    const response = await call('kv/range', { key: btoa('lock') });
+    expect(response).toContain('"mod_revision"');
+    return Number(/"mod_revision":"(\d+)"/.exec(response)?.[1]);
+  };
+  const revision = await vi.waitFor(readLockRevision, WAIT);
+  await sleep(1.5 * TTL_MS);
+  await vi.waitFor(async () => expect(await readLockRevision()).toBeGreaterThan(revision), WAIT);
+}
+
 /** Runs `work` while one client holds a lock, one renews a lease, and one watches both. Checks that none of them was disturbed. */
 async function runUnderClients(work: () => Promise<void>): Promise<void> {
   const client = await connect([0, 1, 2].map((i) => `127.0.0.1:${port + i}`));
@@ -118,7 +132,7 @@ async function runUnderClients(work: () => Promise<void>): Promise<void> {
       );
       await fencedClient.set('service', 'done');
     },
-    { ttlMs: 2 * TTL_MS },
+    { ttlMs: LOCK_TTL_MS },
   );
   // The first change would be a deletion if the lease had expired.
   expect((await firstChange).value).toMatchObject({ value: Buffer.from('done') });
@@ -132,7 +146,7 @@ describe('a full heap', () => {
     await runUnderClients(async () => {
       expect(await fill(1000, 128)).toBeGreaterThan(8000);
       await expectAlarm();
-      await sleep(1.5 * TTL_MS);
+      await expectRenewals();
       await deleteDataAndWrite();
     });
     const keyCount = await fill(10_000, 16);
@@ -145,14 +159,14 @@ describe('a full heap', () => {
       WAIT,
     );
     await deleteDataAndWrite();
-  }, 120_000);
+  });
 
   test('is prevented on the node that has the smallest one', async () => {
     await startNodes('memory', [2]);
     expect(await fill(100_000, 4)).toBeLessThan(200);
     expect(servers.map(({ err }) => err.includes('needs a heap of 128 MiB'))).toEqual([false, false, true]);
     await deleteDataAndWrite();
-  }, 120_000);
+  });
 });
 
 describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'umount'], probeMount), (engine) => {
@@ -169,7 +183,7 @@ describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'um
     await startNodes(engine);
     await runUnderClients(async () => {
       expect(await fill(10_000, 4)).toBeGreaterThan(200);
-      await sleep(1.5 * TTL_MS);
+      await expectRenewals();
       await fill(10_000, 4);
       await deleteDataAndWrite();
       // The three nodes share the disk of 48 MiB, and each preallocates up to 1 MiB of its log.
@@ -181,5 +195,5 @@ describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'um
         expect((blocks - bavail) * bsize).toBeLessThan(5 * 2 ** 20);
       }, WAIT);
     });
-  }, 120_000);
+  });
 });
