@@ -304,7 +304,7 @@ describe('demo without a terminal', () => {
     const { demo, port } = await startDemo();
     await demo.waitForOutput(/The history is linearizable\.\nThe cluster keeps running/, 150_000);
     expect(demo.lines[0]).toContain('--plain');
-    expect(demo.out).toMatch(/Leader n\d crashed[^]*cut off[^]*no leader[^]*All 3 nodes crashed/i);
+    expect(demo.out).toMatch(/Leader n\d crashed[^]*cut off[^]*only 1 can take part[^]*no node works/);
     expect(await runCli(['set', 'a', '1', '-e', `127.0.0.1:${port}`])).toMatchObject({ exitStatus: 0 });
     expect(await demo.stop()).toMatchObject({ exitStatus: 0, err: '' });
   });
