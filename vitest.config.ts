@@ -122,8 +122,9 @@ export default defineConfig(({ mode }) => ({
     // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
     execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
     sequence: { sequencer: SlowFirstSequencer },
-    // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy.
-    maxWorkers: 4,
+    // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy. Long tests compute more and
+    // start more processes, and with four workers their nodes miss timeouts.
+    maxWorkers: mode === 'long' ? 3 : 4,
     // Concurrent tests mostly wait, so many can run at once.
     maxConcurrency: 20,
   },
