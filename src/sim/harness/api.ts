@@ -31,6 +31,8 @@ export interface SimulateOptions {
 /** The result of a simulation without a failure. */
 export interface SimulationReport {
   readonly runs: number;
+  /** For each spawned process, the number of faults that were injected into it in all runs. */
+  readonly faults: Readonly<Record<string, number>>;
   /** The total virtual time of all runs. */
   readonly virtualMs: number;
   /** A hash of the events of all runs. Identical simulations have the same hash. */
@@ -91,7 +93,7 @@ export interface Simulation extends ProcessContext {
   /**
    * Wraps an object, such as a fake database, as an external service. Its methods run to completion even if the caller is killed.
    * Their asynchronous results behave like the store's responses: they are delayed while the caller is paused, and never reach a
-   * killed caller.
+   * killed caller. A function among the arguments runs as the caller, and dies with it.
    */
   readonly service: <T extends object>(object: T) => T;
   /** Ends all faults and injects no more. Resolves when the store responds again. */

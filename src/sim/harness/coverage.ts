@@ -46,6 +46,11 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up 
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
 }
 
+export function warnOfMissedCode(observation: string): void {
+  process.emitWarning(`The simulation passed, but ${observation}. A process gets faults only where it waits.
+Code that the test calls runs as the test, without faults. Pass callbacks through service() or an EventEmitter`);
+}
+
 /** Returns the warning for a test that has passed without waiting for these processes. */
 export function describeAbandonedProcesses(names: readonly string[]): string {
   return `The simulation passed, but the test body returned before ${names.join(' and ')} could finish anything, so their code was not tested. Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"`;

@@ -64,11 +64,6 @@ export class EventLog {
     this.#hashedCount = this.#entries.length;
   }
 
-  /** The entries, oldest first. */
-  get entries(): readonly LoggedEvent[] {
-    return this.#entries;
-  }
-
   /** A hash that is the same for identical runs, even if their random ids differ. */
   get hash(): string {
     this.#addToHashes();
@@ -79,24 +74,6 @@ export class EventLog {
   get structureHash(): string {
     this.#addToHashes();
     return this.#structureHash.toHex();
-  }
-
-  /**
-   * Returns a label for the fault point at each step of a process. The label consists of the request that has just completed and
-   * the request before it. Numbers in the requests are ignored, so all iterations of a loop share the same fault points.
-   */
-  listFaultPoints(processName: string): readonly string[] {
-    let previousLabel = '';
-    return this.#entries.flatMap(({ source, event }) => {
-      if (source !== processName || event.kind !== 'step') return [];
-      // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
-      const text =
-        event.request === undefined ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(event.request));
-      const label = text.replaceAll(/\d+/g, '#');
-      const point = `${previousLabel} → ${label}`;
-      previousLabel = label;
-      return [point];
-    });
   }
 
   /** Describes the first event that differs between this run and another. */
@@ -157,7 +134,7 @@ function isRevisionQuery(query: Query): boolean {
 }
 
 /** Describes a request in terms of the client's methods. The text is empty for the client's internal requests. */
-function formatRequest(request: Request): string {
+export function formatRequest(request: Request): string {
   const operation = decodeWriteOperation(request)?.operation;
   const step = request.kind === 'query' ? request.query : operation;
   const { range } = (step?.kind === 'txn' ? step.compares[0] : step?.kind === 'deleteRange' ? step : undefined) ?? {};

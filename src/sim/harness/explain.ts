@@ -29,13 +29,11 @@ export async function explainFailure(
   // The rerun can pass if the failure depended on global state that earlier runs left behind.
   if (!minimalRun.hasFailed)
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, minimalRun, resourceLocations));
-  const { error, atMs, failureTrace, faultNames, encodeRecording } = minimalRun;
+  const { error, atMs, failureTrace, injectedFaults, encodeRecording } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
-  const totalText = faultNames.length === failedRun.faultNames.length ? '' : ` of its ${failedRun.faultNames.length}`;
-  const faultsText =
-    faultNames.length === 0
-      ? 'without faults'
-      : `with ${faultNames.length}${totalText} fault${faultNames.length === 1 && totalText === '' ? '' : 's'}`;
+  const [count, total] = [injectedFaults.size, failedRun.injectedFaults.size];
+  const totalText = count === total ? '' : ` of its ${total}`;
+  const faultsText = count === 0 ? 'without faults' : `with ${count}${totalText} fault${total === 1 ? '' : 's'}`;
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
   return appendToError(
@@ -56,7 +54,7 @@ Replay the run:        npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${fail
  * the same error. There is no time limit, so every machine produces the same report.
  */
 async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']): Promise<ReadonlySet<string>> {
-  let neededFaults = failedRun.faultNames;
+  let neededFaults = [...failedRun.injectedFaults.keys()];
   for (
     let chunkSize = neededFaults.length;
     chunkSize > 0;

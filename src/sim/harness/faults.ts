@@ -6,11 +6,10 @@
  * Each fault ends by itself and has its own random number generator, so omitting one fault does not change the others. At most
  * one node has a fault at a time, so that correct code can always make progress.
  */
-import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import { type LockHolder, LockTracker } from './locks.ts';
+import type { LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
-import { type EventLog, TIMER_LABEL } from './event-log.ts';
+import { TIMER_LABEL } from './event-log.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
 
@@ -28,17 +27,15 @@ const FAULTS = {
 type FaultKind = keyof typeof FAULTS;
 const FAULT_KINDS = ['freeze', 'crash', 'isolate', 'skew'] as const;
 
-/** A fault of one process, just before one of its steps. */
+/** A fault of one process, just before one of its steps. It outlasts the locks that the process holds at that step. */
 export interface SingleFault {
   readonly processName: string;
-  /** The number of the step, counted from 1. Only the steps before the process's first restart are counted. */
+  /** The number of the step, counted from 1 across the restarts of the process. */
   readonly step: number;
   readonly faultKind: FaultKind;
   readonly durationMs: number;
-}
-
-/** A single fault that lasts longer than the longest TTL of the locks that the process holds at that step. */
-export interface LockOutlastingFault extends SingleFault {
+  /** If true, the code of the step still runs, but the fault begins before its requests have left the process. */
+  readonly isLate?: boolean;
   /**
    * Shorter durations to try if the test ends before the fault does, longest first. There is one duration for each lock with a
    * shorter TTL. The last duration outlasts no lock.
@@ -79,16 +76,12 @@ interface PlannedFault {
   readonly random: Random;
 }
 
-interface FaultDependencies {
-  readonly log: (text: string) => void;
-  readonly locks: LockTracker;
-}
-
 export class FaultInjector {
-  readonly injectedFaultNames: string[] = [];
+  readonly injectedFaults: Map<string, string> = new Map();
   readonly #plan: FaultPlan;
   readonly #firstCluster: HarnessCluster;
-  readonly #dependencies: FaultDependencies;
+  readonly #locks: LockTracker;
+  readonly #log: (text: string) => void;
   /**
    * The kinds of faults in this run. Using a random subset finds bugs that the other kinds would hide (Groce et al., "Swarm
    * testing", 2012).
@@ -100,10 +93,11 @@ export class FaultInjector {
   /** The total duration of the injected faults. The test may wait this much longer before it counts as hanging. */
   totalDurationMs = 0;
 
-  constructor(plan: FaultPlan, firstCluster: HarnessCluster, dependencies: FaultDependencies) {
+  constructor(plan: FaultPlan, firstCluster: HarnessCluster, locks: LockTracker, log: (text: string) => void) {
     this.#plan = plan;
     this.#firstCluster = firstCluster;
-    this.#dependencies = dependencies;
+    this.#locks = locks;
+    this.#log = log;
     const random = this.#createRandom('kinds');
     const kinds = FAULT_KINDS.filter(() => random.chance(0.6));
     this.#kinds = kinds.length > 0 ? kinds : FAULT_KINDS;
@@ -113,13 +107,15 @@ export class FaultInjector {
   /** Called before each step of a process. */
   beforeStep(supervised: SupervisedProcess): void {
     const plan = this.#plan;
-    if (this.#hasEnded || plan.kind === 'none' || supervised.isDone) return;
+    if (this.#hasEnded || plan.kind === 'none') return;
     const { name, bootId, process } = supervised;
     if (plan.kind === 'single') {
-      const { singleFault } = plan;
-      if (name === singleFault.processName && bootId === 1 && process.stepCount === singleFault.step)
-        this.#inject(supervised, singleFault.faultKind, singleFault.durationMs, `${name}.${singleFault.step}`);
-      return;
+      const { processName, step, faultKind, durationMs, isLate = false } = plan.singleFault;
+      if (name !== processName || process.stepCount !== step) return;
+      const inject = (): void => this.#inject(supervised, faultKind, durationMs, `${name}.${step}`);
+      if (!isLate) return inject();
+      process.isolate();
+      return this.#firstCluster.setExternalTimer(0, inject);
     }
     let plannedFault = this.#plannedFaults.get(supervised);
     if (plannedFault?.bootId !== bootId) plannedFault = this.#planNext(supervised, 1);
@@ -127,8 +123,7 @@ export class FaultInjector {
     const { faultNumber, random } = plannedFault;
     this.#planNext(supervised, faultNumber + 1);
     const fault = random.pick(this.#kinds);
-    const ttlMs =
-      fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
+    const ttlMs = fault === 'isolate' ? 0 : (this.#locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
     const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
     if (fault !== 'crash' || supervised.restarts)
@@ -182,10 +177,10 @@ export class FaultInjector {
 
   #inject(target: FaultTarget, fault: FaultKind, durationMs: number, name: string): void {
     if (this.#plan.kind === 'random' && this.#plan.faultNames?.has(name) === false) return;
-    this.injectedFaultNames.push(name);
+    this.injectedFaults.set(name, target.name);
     const { text, endMethod } = FAULTS[fault];
     this.totalDurationMs += durationMs;
-    this.#dependencies.log(`${target.name} ${text} for ${Math.round(durationMs)} ms`);
+    this.#log(`${target.name} ${text} for ${Math.round(durationMs)} ms`);
     target[fault]();
     const endFault = (): void => {
       if (this.#endCallbacks.delete(endFault)) target[endMethod]();
@@ -201,47 +196,25 @@ export class FaultInjector {
  */
 const LOCK_EXPIRY_MARGIN_MS = 2000;
 
-/**
- * Lists all single faults of a program, in a fixed order. For each point where a process waits, there are up to three faults: the
- * process is paused, is killed, or loses a response. The faults last until the locks of the process have expired.
- *
- * @param log the events of a run without faults
- */
-export function listSingleFaults(
-  log: EventLog,
-  processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[],
-): readonly LockOutlastingFault[] {
-  return (['freeze', 'crash', 'isolate'] as const).flatMap((faultKind) =>
-    processes.flatMap(({ name, restarts }) => {
-      if (faultKind === 'crash' && !restarts) return [];
-      const faultPoints = log.listFaultPoints(name);
+/** Lists the single faults for the processes of a run without faults, in a fixed order. */
+export function listSingleFaults(processes: readonly SupervisedProcess[]): readonly SingleFault[] {
+  const periodMs = Math.ceil(Math.max(...processes.map(({ process }) => process.faultPoints?.periodMs ?? 0)));
+  const faults: SingleFault[] = [];
+  for (const { name: processName, restarts, process } of processes)
+    for (const [{ number: step, label, sendsRequest }, ttlsMs] of process.faultPoints?.ttlsByStep ?? []) {
+      const [durationMs = 0, ...fallbackDurationsMs] = [...ttlsMs, 0].map((ttlMs) => ttlMs + LOCK_EXPIRY_MARGIN_MS);
+      const add = (faultKind: FaultKind, changes?: Partial<SingleFault>): void =>
+        void faults.push({ processName, step, faultKind, durationMs, fallbackDurationsMs, ...changes });
+      add('freeze');
+      // A process that looks for work only rarely needs that much longer to take over an expired lock.
+      if (ttlsMs.length > 0 && periodMs > LOCK_EXPIRY_MARGIN_MS)
+        add('freeze', { durationMs: durationMs + periodMs, fallbackDurationsMs: [] });
+      if (restarts) add('crash');
+      // A fake acts when its timer fires. This kill falls between that action and the request that records it.
+      if (restarts && label === TIMER_LABEL && sendsRequest) add('crash', { isLate: true });
       // A step that was caused by a timer has no response to lose.
-      const selectedPoints = [...new Set(faultPoints)].filter(
-        (point) => faultKind !== 'isolate' || !point.endsWith(TIMER_LABEL),
-      );
-      const steps = selectedPoints.map((point) => faultPoints.indexOf(point) + 1);
-      return computeDurations(log, name, steps).map((durationsMs, i) => {
-        const [durationMs = 0, ...fallbackDurationsMs] =
-          faultKind === 'isolate' ? [Math.min(FAULTS.isolate.durationMsMax, durationsMs[0] ?? 0)] : durationsMs;
-        return { processName: name, step: at(steps, i), faultKind, durationMs, fallbackDurationsMs };
-      });
-    }),
-  );
-}
-
-/** For each of these steps of a process, computes the fault durations that outlast its locks, longest first. */
-function computeDurations(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
-  const holder: LockHolder = { name };
-  const locks = new LockTracker();
-  const selectedSteps = new Set(steps);
-  let step = 0;
-  return log.entries.flatMap(({ source, event, atMs }) => {
-    if (source !== name || event.kind !== 'step') return [];
-    const { request, reply } = event;
-    if (request !== undefined && reply !== undefined) locks.recordResponse({ holder, atMs }, request, reply);
-    step += 1;
-    return selectedSteps.has(step)
-      ? [[...locks.listTtls(name, atMs), 0].map((ttlMs) => ttlMs + LOCK_EXPIRY_MARGIN_MS)]
-      : [];
-  });
+      if (label !== TIMER_LABEL)
+        add('isolate', { durationMs: Math.min(FAULTS.isolate.durationMsMax, durationMs), fallbackDurationsMs: [] });
+    }
+  return FAULT_KINDS.flatMap((kind) => faults.filter(({ faultKind }) => faultKind === kind));
 }

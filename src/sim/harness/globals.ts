@@ -4,9 +4,10 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import nodeCrypto from 'node:crypto';
+import EventEmitter from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
-import timers from 'node:timers';
-import timersPromises from 'node:timers/promises';
+import timers, * as timerImports from 'node:timers';
+import timersPromises, * as promiseTimerImports from 'node:timers/promises';
 import { types } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
@@ -29,20 +30,14 @@ export const CURRENT_ENV: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocal
 const UNCAUGHT_EVENTS: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
 const LISTENER_METHODS = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
 
-interface Replacement {
-  readonly owner: object;
-  readonly name: string;
-  readonly original: PropertyDescriptor | undefined;
-}
-
-/** The replacements that are installed, oldest first. */
-const replacements: Replacement[] = [];
+/** The functions that undo the installed replacements, oldest first. */
+const undoSteps: (() => unknown)[] = [];
 const installedFakes: WeakSet<object> = new WeakSet();
 let simulationCount = 0;
 
 function overrideProperty(owner: object, name: string, descriptor: PropertyDescriptor): void {
   const original = Object.getOwnPropertyDescriptor(owner, name);
-  replacements.push({ owner, name, original });
+  undoSteps.push(() => (original ? Object.defineProperty(owner, name, original) : Reflect.deleteProperty(owner, name)));
   const { enumerable = true } = original ?? {};
   Object.defineProperty(owner, name, { enumerable, configurable: true, ...descriptor });
 }
@@ -156,6 +151,12 @@ function findVitestTimers(): unknown {
 }
 
 function replaceEverything(realm: object): void {
+  // The mock timers of a test runner are set aside. Otherwise `syncBuiltinESMExports()` would copy them into the named imports,
+  // where they would stay after the runner has reset them.
+  for (const imports of [timerImports, promiseTimerImports])
+    for (const [name, value] of Object.entries(imports))
+      if (typeof value === 'function') replaceValue(Reflect.get(imports, 'default'), name, value);
+  undoSteps.push(syncBuiltinESMExports);
   const vitestTimers = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(vitestTimers) ? [vitestTimers] : [])]) {
     replaceAll(owner, TIMER_FAKES);
@@ -180,8 +181,15 @@ function replaceEverything(realm: object): void {
   replaceDateTimeFormat(Intl.DateTimeFormat);
   replaceAll(process.getBuiltinModule('node:os'), { uptime });
   replaceAll(process.getBuiltinModule('node:http').ServerResponse.prototype, { writeHead });
-  replaceProperty(process, 'pid', ({ pid }) => pid);
   const warnings = new Set<string>();
+  // Jest gives each test file a copy of `process`.
+  for (const owner of [process, Reflect.get(realm, 'process')]) if (isObject(owner)) replaceProcess(owner, warnings);
+  // This updates the named imports of modules that are already loaded.
+  syncBuiltinESMExports();
+}
+
+function replaceProcess(process: object, warnings: Set<string>): void {
+  replaceProperty(process, 'pid', ({ pid }) => pid);
   replaceAll(process, {
     // Each warning is emitted once, because every run would repeat the warnings of the one before.
     emitWarning: (_, args, real) => {
@@ -192,12 +200,12 @@ function replaceEverything(realm: object): void {
     },
     hrtime,
     uptime,
-    exit: (env, [code]) => env.exit(Number(code ?? process.exitCode ?? 0)),
+    exit: (env, [code]) => env.exit(Number(code ?? Reflect.get(process, 'exitCode') ?? 0)),
     abort: (env) => env.exit(134),
     // Listeners are ignored, because they would outlive the simulation, and a simulated process gets no signals.
     ...Object.fromEntries(LISTENER_METHODS.map((name) => [name, () => process])),
   });
-  replaceAll(process.hrtime, { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
+  replaceAll(Reflect.get(process, 'hrtime'), { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
   replaceFunction(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
@@ -207,8 +215,6 @@ function replaceEverything(realm: object): void {
     else env.fail(error);
     return true;
   });
-  // This updates the named imports of modules that are already loaded.
-  syncBuiltinESMExports();
 }
 
 /**
@@ -216,16 +222,12 @@ function replaceEverything(realm: object): void {
  *
  * @param realm the global object of the user's code: some test runners create one for each file
  */
-export function simulateGlobals(realm: object): () => void {
+export function simulateGlobals(realm: object, emitterFakes: Fakes = {}): () => void {
   simulationCount += 1;
   replaceEverything(realm);
+  replaceAll(EventEmitter.prototype, emitterFakes);
   return () => {
     simulationCount -= 1;
-    if (simulationCount > 0) return;
-    for (const { owner, name, original } of replacements.splice(0).toReversed()) {
-      if (original === undefined) Reflect.deleteProperty(owner, name);
-      else Object.defineProperty(owner, name, original);
-    }
-    syncBuiltinESMExports();
+    if (simulationCount === 0) for (const undo of undoSteps.splice(0).toReversed()) undo();
   };
 }

@@ -4,8 +4,6 @@ import { Random } from '../../lib/random.ts';
 /** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
 export type IdMask = Uint8Array;
 
-/** The mask for runs whose ids need not differ from those of other runs. */
-const NO_MASK: IdMask = new Uint8Array(16);
 /**
  * The run counter starts at a random value, because an earlier test process may have left files that are named after the ids that
  * it generated.
@@ -32,7 +30,7 @@ export class IdGenerator {
   readonly #random: Random;
   readonly #mask: IdMask;
 
-  constructor(seed: string, mask: IdMask = NO_MASK) {
+  constructor(seed: string, mask: IdMask) {
     this.#random = new Random(`${seed}/ids`);
     this.#mask = mask;
   }

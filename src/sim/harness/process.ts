@@ -8,6 +8,7 @@ import { IdGenerator, type IdMask } from './ids.ts';
 import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
+import type { FaultPoints } from './fault-points.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 
 /** The wall-clock time at which every run begins. */
@@ -39,13 +40,8 @@ export interface ProcessObserver {
   onExit(code: number): void;
 }
 
-/** The settings for one start of a process. */
-interface StartOptions {
-  /** Counts the starts of the process, from 1. */
-  readonly bootId: number;
-  /** The run's mask for random ids. */
-  readonly mask?: IdMask | undefined;
-}
+/** What a service gets from a callback whose process is dead. A service may leave it unhandled. */
+export class KilledError extends Error {}
 
 /** A simulated process from one start to its end. A restart creates a new instance. */
 export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, LockHolder {
@@ -58,11 +54,21 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The clock skew: how far the wall clock is ahead of the true time. */
   #wallOffsetMs = 0;
   #isDead = false;
+  #resolveKilled: () => void = () => undefined;
+  readonly killed: Promise<void> = new Promise((resolve) => (this.#resolveKilled = resolve));
+  /** A service gets the same wrapper for a callback each time, so that it can remove a listener. */
+  readonly boundCallbacks: WeakMap<object, unknown> = new WeakMap();
+  /** The arguments of the process's calls to services that have not ended yet. */
+  readonly openCalls: Set<readonly unknown[]> = new Set();
+  /** Whether the test has called a client of this process, which shows that the test runs this process's code. */
+  isClientUsedByTest = false;
   isConnected = true;
   /** Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet. */
   isLoading = false;
-  /** The number of times that the user's code has resumed after a timer or a response. */
+  /** The number of times that the user's code has resumed after a timer or a response, including in earlier starts. */
   stepCount = 0;
+  /** Records the fault points of all starts. It is set only for a spawned process in a run without faults. */
+  faultPoints: FaultPoints | undefined;
   lastStepMs = 0;
   /** Whether one of the process's own timers has fired, or a watch event has arrived for it. */
   hasWaitedForTimerOrWatch = false;
@@ -76,7 +82,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The callbacks that became due while the process was frozen. */
   #deferredCallbacks: { readonly run: () => void; readonly isTimer: boolean }[] = [];
 
-  constructor(name: string, { bootId, mask }: StartOptions, firstCluster: HarnessCluster, observer: ProcessObserver) {
+  constructor(name: string, bootId: number, firstCluster: HarnessCluster, observer: ProcessObserver, mask: IdMask) {
     const seed = `${firstCluster.seed}/${name}/${bootId}`;
     this.name = name;
     this.random = new Random(seed);
@@ -93,7 +99,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       try {
         await run();
       } catch (error) {
-        this.fail(error);
+        if (!this.isDead) this.#observer.onError(error);
       }
       this.isLoading = false;
     };
@@ -115,6 +121,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** Kills the process. Its pending `await`s never resume, and no `finally` block runs. */
   kill(): void {
     this.#isDead = true;
+    this.#resolveKilled();
   }
 
   nowMs(): number {
@@ -126,13 +133,15 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     return Math.floor(EPOCH_MS + this.nowMs() + this.#wallOffsetMs);
   }
 
-  setTimer(ms: number, run: () => void, isRepeating: boolean): () => void {
+  /** Begins a step for a callback that another process calls. A fault at that step may stop the process. */
+  beginStep(place: string): void {
+    this.#resume(() => this.#recordStep(place), { isStep: true, isTimer: true });
+  }
+
+  setTimer(ms: number, run: () => void, isRepeating: boolean, place = this.faultPoints?.recordCall()): () => void {
     this.isLoading = false;
     this.timerCount += 1;
-    const stop = this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, isRepeating, true);
-    return () => {
-      if (stop()) this.timerCount -= 1;
-    };
+    return this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, isRepeating, place ?? '');
   }
 
   /**
@@ -140,11 +149,11 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
    * clients, so firing one does not count as a step.
    */
   runSoon(run: () => void): void {
-    this.#startTimer(0, run, false, false);
+    this.#startTimer(0, run, false);
   }
 
   runEvery(ms: number, run: () => void): () => void {
-    return this.#startTimer(ms, run, true, false);
+    return this.#startTimer(ms, run, true);
   }
 
   print(text: string): void {
@@ -152,7 +161,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   fail(error: unknown): void {
-    if (!this.isDead) this.#observer.onError(error);
+    if (!this.isDead && !(error instanceof KilledError)) this.#observer.onError(error);
   }
 
   exit(code: number): never {
@@ -166,13 +175,11 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     if (request !== undefined && reply !== undefined) this.#observer.onResponse(request, reply);
     if (!isStep) this.hasWaitedForTimerOrWatch = true;
     this.#clockReadCount = 0;
-    this.#resume(
-      () => {
-        if (isStep) this.#observer.onEvent({ kind: 'step', request, reply });
-        run();
-      },
-      { isStep, isTimer: false },
-    );
+    const receive = (): void => {
+      if (isStep) this.#recordStep(request, reply);
+      run();
+    };
+    this.#resume(receive, { isStep, isTimer: false });
   }
 
   /** Pauses the process, but not its clocks. */
@@ -211,28 +218,31 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     this.#wallOffsetMs = 0;
   }
 
+  #recordStep(cause: Request | string, reply?: Reply): void {
+    this.hasWaitedForTimerOrWatch ||= typeof cause === 'string';
+    this.faultPoints?.recordStep(this.stepCount, cause);
+    this.#observer.onEvent({ kind: 'step', request: typeof cause === 'string' ? undefined : cause, reply });
+  }
+
   /** Counts a clock read, and returns the time that it costs. The cost is 0 unless the process is busy-waiting. */
   #countClockRead(): number {
     this.#clockReadCount += 1;
     return this.#clockReadCount > CLOCK_READS_MAX ? CLOCK_READ_COST_MS : 0;
   }
 
-  /** Returns a function that stops the timer. That function returns whether the timer was still active. */
-  #startTimer(ms: number, run: () => void, isRepeating: boolean, isStep: boolean): () => boolean {
+  /** A timer with a `place` belongs to the user's code. Returns a function that stops the timer. */
+  #startTimer(ms: number, run: () => void, isRepeating: boolean, place?: string): () => void {
+    const isStep = place !== undefined;
     let isActive = true;
-    const stop = (): boolean => {
-      const wasActive = isActive;
+    const stop = (): void => {
+      if (isActive && isStep) this.timerCount -= 1;
       isActive = false;
-      return wasActive;
     };
     const fire = (): void => {
       if (!isActive) return;
       if (isRepeating) scheduleFire();
-      else if (stop() && isStep) this.timerCount -= 1;
-      if (isStep) {
-        this.hasWaitedForTimerOrWatch = true;
-        this.#observer.onEvent({ kind: 'step' });
-      }
+      else stop();
+      if (isStep) this.#recordStep(place);
       run();
     };
     const scheduleFire = (): void =>

@@ -23,8 +23,8 @@ const RESOURCE_NAMES: readonly (readonly [type: RegExp, description: string])[] 
   [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
 ];
 const LOCATIONS_MAX = 5;
-/** The number of stack frames that are searched for a line of user code. */
-const FRAMES_MAX = 30;
+/** The number of stack frames that are searched for user code. */
+const FRAMES_MAX = 60;
 /**
  * The longest real time for which virtual time is held back while a resource has not responded. The second limit applies to
  * {@link SLOW_TYPES}.
@@ -73,7 +73,7 @@ export class RealResources {
       // Node.js uses unreferenced timers internally.
       if (type === 'Timeout' && !keepsProcessAlive(resource)) return;
       // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of that call.
-      const line = findCallingLine() ?? this.#sourceLines.get(executionAsyncId());
+      const line = captureStack().split('\n').find(isUserFrame)?.trim() ?? this.#sourceLines.get(executionAsyncId());
       if (line !== undefined) this.#sourceLines.set(id, line);
       if (INTERNAL_TYPES.test(type)) return;
       this.hasUsedResources = true;
@@ -182,13 +182,16 @@ function keepsProcessAlive(resource: object): boolean {
   return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
 }
 
-/** Returns the line of user code that is running, as a stack frame ("at …"). */
-function findCallingLine(): string | undefined {
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = FRAMES_MAX;
-  const lines = (new Error('stack trace').stack ?? '').split('\n').slice(1);
-  Error.stackTraceLimit = stackTraceLimit;
-  return lines.find(isUserFrame)?.trim();
+/** Returns the present stack trace. Without source maps it is much cheaper, because test runners read them for each frame. */
+export function captureStack(usesSourceMaps = true): string {
+  const original = {
+    stackTraceLimit: Error.stackTraceLimit,
+    prepareStackTrace: Reflect.get(Error, 'prepareStackTrace'),
+  };
+  Object.assign(Error, { stackTraceLimit: FRAMES_MAX }, usesSourceMaps ? {} : { prepareStackTrace: undefined });
+  const { stack = '' } = new Error('stack trace');
+  Object.assign(Error, original);
+  return stack;
 }
 
 /** The folder of this package. */

@@ -2,6 +2,7 @@
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
 import { type FaultPlan, FaultInjector } from './faults.ts';
+import { FaultPoints } from './fault-points.ts';
 import type { IdMask } from './ids.ts';
 import { LockTracker } from './locks.ts';
 import { SupervisedProcess } from './supervised-process.ts';
@@ -11,7 +12,7 @@ import { createSimulatedClient } from './simulated-client.ts';
 import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { HarnessCluster } from './harness-cluster.ts';
-import { FailureTrace, getStoreOrder } from './failure-trace.ts';
+import { type FailureTrace, getStoreOrder } from './failure-trace.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
 
@@ -25,11 +26,11 @@ interface RunOptions {
   /** Aborts the run, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** Makes the random ids of this run differ from those of all other runs. */
-  readonly mask?: IdMask;
+  readonly mask: IdMask;
   /** Receives all events. */
   readonly log: EventLog;
   /** Receives the events for the failure report, which the caller may need even if the run is aborted. */
-  readonly failureTrace?: FailureTrace;
+  readonly failureTrace: FailureTrace;
   /** If set, virtual time is held back until the real I/O that this object tracks has finished. */
   readonly resources?: RealResources | undefined;
   /** Whether the events are also added to the store's recording for `oxide-kv replay`. */
@@ -43,15 +44,15 @@ export interface RunResult {
   /** Identical runs have logs with the same hash. */
   readonly log: EventLog;
   readonly failureTrace: FailureTrace;
-  /** The names of the faults that were injected. */
-  readonly faultNames: readonly string[];
+  /** Maps the name of each injected fault to the name of its process or node. */
+  readonly injectedFaults: ReadonlyMap<string, string>;
   /** Whether the run ended while a fault was still active. */
   readonly hasActiveFault: boolean;
   /**
    * Whether the test or a process could see how many nodes the store has, so that it might behave differently with fewer nodes.
    */
   readonly mayDependOnNodeCount: boolean;
-  readonly processes: readonly Pick<SupervisedProcess, 'name' | 'restarts'>[];
+  readonly processes: readonly SupervisedProcess[];
   /** The names of the processes that the test started, but that had no chance to do any work before the test ended. */
   readonly abandonedProcessNames: readonly string[];
   /** Serializes the store's recording for `oxide-kv replay`. */
@@ -81,8 +82,6 @@ class Run {
   readonly #options: RunOptions;
   readonly #firstCluster: HarnessCluster;
   readonly #faults: FaultInjector;
-  readonly #log: EventLog;
-  readonly #failureTrace: FailureTrace;
   readonly #locks: LockTracker = new LockTracker();
   readonly #testProcess: SimProcess;
   readonly #supervisedProcesses: SupervisedProcess[] = [];
@@ -90,13 +89,9 @@ class Run {
 
   constructor(runOptions: RunOptions) {
     this.#options = runOptions;
-    this.#log = runOptions.log;
-    this.#failureTrace = runOptions.failureTrace ?? new FailureTrace();
     this.#firstCluster = new HarnessCluster(runOptions.seed, runOptions.nodes);
-    this.#faults = new FaultInjector(runOptions.faults, this.#firstCluster, {
-      log: (text) => this.#recordEvent('fault', { kind: 'text', text }),
-      locks: this.#locks,
-    });
+    const logFault = (text: string): void => this.#recordEvent('fault', { kind: 'text', text });
+    this.#faults = new FaultInjector(runOptions.faults, this.#firstCluster, this.#locks, logFault);
     this.#testProcess = this.#createProcess('test', 1, {
       beforeStep: () => undefined,
       onExit: () => this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
@@ -129,9 +124,9 @@ class Run {
     return {
       ...outcome,
       atMs: time.nowMs(),
-      log: this.#log,
-      failureTrace: this.#failureTrace,
-      faultNames: this.#faults.injectedFaultNames,
+      log: this.#options.log,
+      failureTrace: this.#options.failureTrace,
+      injectedFaults: this.#faults.injectedFaults,
       hasActiveFault: this.#faults.isActive,
       mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
       processes: this.#supervisedProcesses,
@@ -198,8 +193,7 @@ class Run {
   }
 
   #createProcess(name: string, bootId: number, callbacks: Pick<ProcessObserver, 'beforeStep' | 'onExit'>): SimProcess {
-    const { mask } = this.#options;
-    const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#firstCluster, {
+    const observer: ProcessObserver = {
       ...callbacks,
       onResponse: (request, reply) => {
         this.#locks.recordResponse({ holder: process, atMs: this.#firstCluster.time.nowMs() }, request, reply);
@@ -213,12 +207,13 @@ class Run {
         if (name !== 'test') this.#recordEvent(name, { kind: 'text', text });
         this.#fail(error);
       },
-    });
+    };
+    const process: SimProcess = new SimProcess(name, bootId, this.#firstCluster, observer, this.#options.mask);
     return process;
   }
 
   #recordEvent(source: string, event: ProcessEvent): void {
-    this.#log.add(this.#firstCluster.time.nowMs(), source, event);
+    this.#options.log.add(this.#firstCluster.time.nowMs(), source, event);
     if (event.kind === 'text') this.#addToFailureTrace(source, event);
   }
 
@@ -227,7 +222,7 @@ class Run {
    * dead.
    */
   #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
-    this.#failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });
+    this.#options.failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });
     const text = this.#options.shouldRecordEvents === true ? formatEvent(event) : '';
     if (text !== '') this.#firstCluster.perform({ kind: 'command', text: `${source}: ${text}` });
   }
@@ -280,6 +275,9 @@ class Run {
         }),
       run: (process) => run({ name, client: createSimulatedClient(process) }),
     });
+    const nowMs = (): number => this.#firstCluster.time.nowMs();
+    if (this.#options.faults.kind === 'none')
+      supervised.process.faultPoints = new FaultPoints(nowMs, () => this.#locks.listTtls(name, nowMs()));
     this.#supervisedProcesses.push(supervised);
     this.#testProcess.isLoading = false;
     return { name, done: supervised.done, ...this.#createLoggedControls(name, supervised) };

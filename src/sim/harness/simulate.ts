@@ -9,14 +9,15 @@ import { expectAbortSignal, expectBoolean, isObject, expectNatural, expectNumber
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
 import { describeChangingValues, explainFailure, formatResourceList, describeNondeterminism } from './explain.ts';
-import { type FaultPlan, type LockOutlastingFault, hasNodeFaults, listSingleFaults } from './faults.ts';
+import { type FaultPlan, type SingleFault, hasNodeFaults, listSingleFaults } from './faults.ts';
 import { CURRENT_ENV, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
+import { EMITTER_FAKES } from './service.ts';
 import { RealResources } from './real-resources.ts';
 import { type TestBody, DEFAULT_NODE_COUNT, NODE_COUNT_WITHOUT_NODE_FAULTS, type RunResult, runOnce } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
-import { describeAbandonedProcesses, createIncompleteError } from './coverage.ts';
+import { describeAbandonedProcesses, warnOfMissedCode, createIncompleteError } from './coverage.ts';
 
 const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   seeds: expectNatural(1),
@@ -71,7 +72,7 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   // Jest gives each test file its own global object. The only way to reach that object from here is through the `Function`
   // constructor of `body`.
   const realm: unknown = await body.constructor('return globalThis')();
-  const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis);
+  const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis, EMITTER_FAKES);
   const search = new SeedSearch(searchOptions, body);
   try {
     const seedRange = parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
@@ -106,12 +107,11 @@ class SeedSearch {
    * The single fault of each seed, indexed by seed - 2. Seeds 1 and 2 have no fault, so the first element is undefined. The list
    * is empty until a run without faults has passed.
    */
-  #plannedFaults: (LockOutlastingFault | undefined)[] = [];
+  #plannedFaults: (SingleFault | undefined)[] = [];
   /** The number of nodes in runs that inject no faults into nodes. */
   #nodeCount = NODE_COUNT_WITHOUT_NODE_FAULTS;
   #runCount = 0;
-  /** The number of single faults tried so far. */
-  #triedFaultCount = 0;
+  readonly #faultCounts: Map<string, number> = new Map();
   #virtualMs = 0;
   readonly #hash: RunHash = new RunHash();
   /** The events of the current run. */
@@ -140,7 +140,7 @@ class SeedSearch {
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
       if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
-      const triedPointCount = this.#triedFaultCount;
+      const triedPointCount = Math.max(0, this.#runCount - 2);
       const pointCount = this.#faultFreeRun && this.#plannedFaults.length - 1;
       const isLoading = this.#resources?.moduleLoadDetector.isLoading === true;
       if (pointCount === undefined || triedPointCount < pointCount)
@@ -152,7 +152,7 @@ class SeedSearch {
           traceLines: this.#failureTrace.lines,
         });
     }
-    return this.#report;
+    return this.#finish(true);
   }
 
   #startTimer(): void {
@@ -164,7 +164,7 @@ class SeedSearch {
   /** Runs a range of seeds without a time limit. */
   async runSeedRange([first, last]: readonly [number, number]): Promise<SimulationReport> {
     await this.#runSeeds((seed) => seed <= last, first);
-    return this.#report;
+    return this.#finish(first === 1 && last > 2);
   }
 
   /**
@@ -176,18 +176,24 @@ class SeedSearch {
       const result = await (seed === 1 ? this.#runBaseline() : this.#trySeed(seed));
       this.#countRun(result);
       if (seed === 2) this.#planFaults(result);
-      if (this.#getSingleFault(seed) !== undefined) this.#triedFaultCount += 1;
     }
   }
 
-  #countRun({ atMs, log }: RunResult): void {
+  #countRun({ atMs, log, injectedFaults }: RunResult): void {
+    for (const name of injectedFaults.values()) this.#faultCounts.set(name, (this.#faultCounts.get(name) ?? 0) + 1);
     this.#runCount += 1;
     this.#virtualMs += atMs;
     this.#hash.addText(log.hash);
   }
 
-  get #report(): SimulationReport {
-    return { runs: this.#runCount, virtualMs: this.#virtualMs, hash: this.#hash.toHex() };
+  /** Returns the report of a pass. If its seeds were meant to inject faults, warns about the processes that they missed. */
+  #finish(hasSeedsWithFaults: boolean): SimulationReport {
+    const { processes = [], abandonedProcessNames = [] } = this.#faultFreeRun ?? {};
+    const faults = Object.fromEntries(processes.map(({ name }) => [name, this.#faultCounts.get(name) ?? 0]));
+    for (const { name, process } of hasSeedsWithFaults && this.#options.faults !== false ? processes : [])
+      if (faults[name] === 0 && !abandonedProcessNames.includes(name)) warnOfMissedCode(`${name} met no fault`);
+      else if (process.isClientUsedByTest) warnOfMissedCode(`the test itself used the client of ${name}`);
+    return { runs: this.#runCount, faults, virtualMs: this.#virtualMs, hash: this.#hash.toHex() };
   }
 
   close(): void {
@@ -225,9 +231,9 @@ class SeedSearch {
   #planFaults(result: RunResult): void {
     if (result.hasFailed) return;
     this.#faultFreeRun = result;
-    const { log, processes, mayDependOnNodeCount } = result;
+    const { processes, mayDependOnNodeCount } = result;
     if (mayDependOnNodeCount) this.#nodeCount = DEFAULT_NODE_COUNT;
-    this.#plannedFaults = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
+    this.#plannedFaults = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(processes))];
   }
 
   /** Stops tracking real resources once a run has used none. */
@@ -279,8 +285,8 @@ class SeedSearch {
     return true;
   }
 
-  #getSingleFault(seed: number): LockOutlastingFault | undefined {
-    return this.#isPlanned(seed) ? this.#plannedFaults[seed - 2] : undefined;
+  #getSingleFault(seed: number): SingleFault | undefined {
+    return this.#plannedFaults[seed - 2];
   }
 
   /** Whether the seed's run has no fault or a planned single fault, as opposed to random faults. */

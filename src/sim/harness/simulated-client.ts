@@ -41,6 +41,8 @@ export function createSimulatedClient(
       const value: unknown = Reflect.get(client, name, client);
       if (typeof value !== 'function') return value;
       process.isLoading = false;
+      if (process !== owner && process.name === 'test') owner.isClientUsedByTest = true;
+      process.faultPoints?.recordCall(true);
       return value.bind(client);
     },
   });

@@ -59,7 +59,8 @@ export class SupervisedProcess implements FaultTarget {
   restart(): void {
     this.crash();
     this.bootId += 1;
-    this.#process = this.#start();
+    const { stepCount, faultPoints } = this.#process;
+    this.#process = Object.assign(this.#start(), { stepCount, faultPoints });
   }
 
   freeze(): void {

@@ -5,6 +5,8 @@ import { type SingleFault, listSingleFaults } from '../../../src/sim/harness/fau
 import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
 import { type TestBody, type RunResult, runOnce } from '../../../src/sim/harness/run.ts';
 import { EventLog } from '../../../src/sim/harness/event-log.ts';
+import { FailureTrace } from '../../../src/sim/harness/failure-trace.ts';
+import { createIdMask } from '../../../src/sim/harness/ids.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 
@@ -28,7 +30,18 @@ async function runWithFault(body: TestBody, singleFault?: SingleFault): Promise<
   const restoreGlobals = simulateGlobals(globalThis);
   try {
     const faults = singleFault === undefined ? { kind: 'none' as const } : { kind: 'single' as const, singleFault };
-    return await runOnce({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
+    return await runOnce(
+      {
+        seed: 1,
+        nodes: 3,
+        mask: createIdMask(),
+        faults,
+        hangTimeoutMs: 600_000,
+        log: new EventLog(),
+        failureTrace: new FailureTrace(),
+      },
+      body,
+    );
   } finally {
     restoreGlobals();
   }
@@ -48,7 +61,7 @@ test.each([1000, 90_000])(
     const faultlessRun = await runWithFault(body);
     expect(takeovers).toEqual([]);
     const faultsCausingTakeover = new Set<string>();
-    for (const single of listSingleFaults(faultlessRun.log, faultlessRun.processes)) {
+    for (const single of listSingleFaults(faultlessRun.processes)) {
       if (single.processName !== 'anna' || single.faultKind === 'isolate') continue;
       const { hasActiveFault } = await runWithFault(body, single);
       expect(hasActiveFault).toBe(false);

@@ -1,0 +1,60 @@
+/**
+ * Finds the fault points in a run without faults. A step is a fault point if the process does
+ * something there for the first time: it resumes at a new place in the code, continues to a new place, or gets the response to a
+ * new pair of consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
+ */
+import type { Request } from '../../net/protocol.ts';
+import { TIMER_LABEL, formatRequest } from './event-log.ts';
+import { IdNormalizer } from './ids.ts';
+import { captureStack } from './real-resources.ts';
+
+interface Step {
+  readonly number: number;
+  /** Describes the request that caused the step, or is `TIMER_LABEL`. */
+  readonly label: string;
+  readonly place: string;
+  sendsRequest: boolean;
+}
+
+export class FaultPoints {
+  /** The steps that are fault points, with the TTLs of the locks that the process held there. */
+  readonly ttlsByStep: Map<Step, readonly number[]> = new Map();
+  /** The longest time after which a timer caused the same request again, such as the period of a cron job. */
+  periodMs = 0;
+  readonly #lastSeenMs: Map<string, number> = new Map();
+  readonly #run: { nowMs(): number; listTtls(): readonly number[] };
+  #step: Step | undefined;
+
+  constructor(nowMs: () => number, listTtls: () => readonly number[]) {
+    this.#run = { nowMs, listTtls };
+  }
+
+  /** @param cause the request that has completed, or the place in the code that set the timer or passed the callback */
+  recordStep(number: number, cause: Request | string): void {
+    const text = typeof cause === 'string' ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(cause));
+    const [previousLabel, label] = [this.#step?.label, text.replaceAll(/\d+/g, '#')];
+    this.#step = { number, label, place: typeof cause === 'string' ? cause : label, sendsRequest: false };
+    for (const key of [`${previousLabel} → ${label}`, this.#step.place]) this.#visit(this.#step, key);
+  }
+
+  /** Records that the running code sets a timer, or calls a service or a client. Returns the place of that code. */
+  recordCall(isRequest = false): string {
+    // A place consists of all callers, including those that await it. Repeated frames are ignored because of recursion. The
+    // frames of Node.js, and those below `SimProcess`, are ignored because they depend on how the event loop reached the code.
+    const [frames = ''] = captureStack(false).split('#runAndReportErrors');
+    const place = [...new Set(frames.match(/(?<=[( ])(?!node:)[^( ]+:\d+:\d+/g))].join(' ');
+    if (this.#step === undefined) return place;
+    this.#step.sendsRequest ||= isRequest;
+    const gapMs = this.#visit(this.#step, `${this.#step.place} → ${place}`);
+    if (isRequest && this.#step.label === TIMER_LABEL) this.periodMs = Math.max(this.periodMs, gapMs);
+    return place;
+  }
+
+  /** Makes the step a fault point if the key is new. Returns the time since the key's last visit. */
+  #visit(step: Step, key: string): number {
+    const [atMs, lastSeenMs] = [this.#run.nowMs(), this.#lastSeenMs.get(key)];
+    if (lastSeenMs === undefined) this.ttlsByStep.set(step, this.#run.listTtls());
+    this.#lastSeenMs.set(key, atMs);
+    return atMs - (lastSeenMs ?? atMs);
+  }
+}
