@@ -17,6 +17,7 @@ class LockClient {
   pausedMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
+  endCallback: () => void = () => {};
   readonly #transport = new PortTransport();
   readonly client = new StoreClient(this.#transport, {
     clock: { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + this.pausedMs },
@@ -27,11 +28,11 @@ class LockClient {
     const lockClient = new LockClient();
     lockClient.#transport.attach(1, lockClient.port);
     lockClient.#transport.setLeader(1);
-    const holdForever = (signal: AbortSignal, token: number): Promise<never> => {
+    const hold = (signal: AbortSignal, token: number): Promise<void> => {
       Object.assign(lockClient, { signal, token });
-      return new Promise(() => {});
+      return new Promise((resolve) => (lockClient.endCallback = resolve));
     };
-    void lockClient.client.lock('job', holdForever, { ttlMs: TTL_MS });
+    void lockClient.client.lock('job', hold, { ttlMs: TTL_MS });
     await openSession(lockClient.port);
     return lockClient;
   }
@@ -108,6 +109,19 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 0));
   await lockClient.respond(10);
   expect(lockClient.token).toBe(10);
+});
+
+test('the signal of a released lock is aborted, even if a renewal succeeds after the callback has ended', async () => {
+  const lockClient = await LockClient.start();
+  await lockClient.respond(5);
+  await advanceTime(TTL_MS * 0.42);
+  const { id } = lockClient.port.lastRequest;
+  lockClient.endCallback();
+  await advanceTime();
+  const result = { kind: 'txn', revision: 5, succeeded: true, responses: [] } as const;
+  lockClient.port.reply(id, { kind: 'done', index: 6, result });
+  await advanceTime();
+  expect(lockClient.signal?.aborted).toBe(true);
 });
 
 test('a renewal overtakes the writes that wait in the client', async () => {
