@@ -103,14 +103,15 @@ async function expectAlarm(): Promise<void> {
 
 /** Waits until the lease would have expired without renewals, and until the lock has been renewed. */
 async function expectRenewals(): Promise<void> {
-  const readLockRevision = async (): Promise<number> => {
-    const response = await call('kv/range', { key: btoa('lock') });
-    expect(response).toContain('"mod_revision"');
-    return Number(/"mod_revision":"(\d+)"/.exec(response)?.[1]);
-  };
-  const revision = await vi.waitFor(readLockRevision, WAIT);
-  await sleep(1.5 * TTL_MS);
-  await vi.waitFor(async () => expect(await readLockRevision()).toBeGreaterThan(revision), WAIT);
+  const leaseTimeout = sleep(1.5 * TTL_MS);
+  let leastSecondsLeft = Infinity;
+  await vi.waitFor(async () => {
+    const ID = /"lease":"(-?\d+)"/.exec(await call('kv/range', { key: btoa('lock') }))?.[1];
+    const secondsLeft = Number(/"TTL":"(\d+)"/.exec(await call('lease/timetolive', { ID }))?.[1]);
+    if (secondsLeft < leastSecondsLeft) leastSecondsLeft = secondsLeft;
+    expect(secondsLeft).toBeGreaterThan(leastSecondsLeft + 1);
+  }, WAIT);
+  await leaseTimeout;
 }
 
 /** Runs `work` while one client holds a lock, one renews a lease, and one watches both. Checks that none of them was disturbed. */
