@@ -55,6 +55,10 @@ export class Adversary {
    */
   readonly #crashProbabilities = new Map<string, number>();
   #persistenceChecker: PersistenceChecker | undefined;
+  /** The probability that a client repeats the previous command. */
+  readonly #repeatProbability: number;
+  /** In a punctual run, followers answer a request before the leader's next heartbeat. A strict check-quorum depends on that. */
+  readonly #isPunctual: boolean;
   /** The size of the largest burst of commands, which is 0 in a run with short logs. */
   readonly #burstSize: number;
   /** How long a node is given to respond. This is well below its election timeout, so that waiting rarely starts an election. */
@@ -76,6 +80,8 @@ export class Adversary {
       redelivery: random.pick([0, 0.3, 0.9]),
       messageLoss: random.pick(PROBABILITIES) / 3,
     };
+    this.#repeatProbability = random.pick([0, 0, 0, 0.5]);
+    this.#isPunctual = random.chance(0.4);
     this.#burstSize = random.chance(LONG_RUN_PROBABILITIES[simulation.stage]) ? random.pick(BURST_SIZES) : 0;
     this.#responseTimeMs = (measureTimeouts(simulation.program)?.shortestMs ?? 0) / 2;
     this.#isTicking = [...simulation.node(1).timers.values()].some((dueMs) => dueMs <= this.#responseTimeMs);
@@ -122,7 +128,7 @@ export class Adversary {
     );
     const downNodeIds =
       shouldStopMostUpToDateNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
-    return { seed: this.#random.uint32(), downNodeIds };
+    return { seed: this.#random.uint32(), downNodeIds, hasBurst: this.#random.chance(0.3) };
   }
 
   /**
@@ -182,9 +188,10 @@ export class Adversary {
 
   #sendCommands(leader: LabNode, count: number): void {
     const expectedLength = leader.state.log.length + count;
-    for (let sent = 0; sent < count && isLeader(leader); sent++) this.#takeStep(leader, { kind: 'command' });
-    // A leader may collect commands, and append them when a timer fires.
-    if (leader.state.log.length < expectedLength) this.#awaitResponse(leader);
+    for (let sent = 0; sent < count && isLeader(leader); sent++)
+      this.#takeStep(leader, { kind: 'command', isRepeated: this.#random.chance(this.#repeatProbability) });
+    // A leader may collect commands, and append them when a timer fires. Sometimes it is deposed before that.
+    if (leader.state.log.length < expectedLength && this.#random.chance(0.8)) this.#awaitResponse(leader);
   }
 
   /**
@@ -225,8 +232,9 @@ export class Adversary {
     const lastCommittedOffset = safety.committed.length - 1;
     for (const node of lastCommittedOffset < 0 ? [] : nodes) {
       if (isSameEntry(node.state.log[lastCommittedOffset], at(safety.committed, lastCommittedOffset).entry)) continue;
-      const eligibleVoters = this.#listEligibleVoters(node);
-      if (eligibleVoters.length + 1 >= majority) this.#elect(node, eligibleVoters);
+      // A leader is asked only if its vote is needed, because its next heartbeat would repair the node's log.
+      const voters = this.#listEligibleVoters(node).toSorted((a, b) => Number(isLeader(a)) - Number(isLeader(b)));
+      if (voters.length + 1 >= majority) this.#elect(node, voters.slice(0, majority - 1));
     }
   }
 
@@ -278,9 +286,12 @@ export class Adversary {
     const shouldStopAtCommit = this.#random.chance(0.7);
     const roundCount = this.#random.pick([1, 3, 3]);
     const isDone = (): boolean => !isLeader(leader) || (shouldStopAtCommit && leader.state.commitIndex > commitIndex);
-    for (const follower of followers) {
-      for (let round = 0; round < roundCount && !isDone(); round++) {
-        const firstMessageId = sentMessages.length;
+    // In a punctual run, all followers answer before the next round begins.
+    const turns = this.#isPunctual ? Array.from({ length: roundCount }, () => followers).flat() : followers;
+    for (const follower of turns) {
+      for (let round = 0; round < (this.#isPunctual ? 1 : roundCount) && !isDone(); round++) {
+        const request = sentMessages.findLast(({ from, to }) => from === leader.id && to === follower.id);
+        const firstMessageId = this.#isPunctual && request?.deliveryCount === 0 ? request.id : sentMessages.length;
         // A leader may have a separate timer for each peer, so timers are fired until it sends a message to this follower.
         for (
           let remaining = nodes.length;
@@ -472,7 +483,7 @@ export class Adversary {
     this.#exchangeMessages([candidate, voter], request.id, () => isLeader(candidate));
   }
 
-  /** Sometimes crashes a node that has just sent a message without having persisted its state. */
+  /** Sometimes crashes a node that has just sent a message without having persisted its state, or has written only a part of it. */
   #crashIfUnpersisted(node: LabNode, step: Step): void {
     const persistenceChecker = this.#persistenceChecker;
     const stateLoss = persistenceChecker?.findStateLoss(this.#simulation, step);
@@ -483,7 +494,7 @@ export class Adversary {
     if (!this.#random.chance(crashProbability)) return;
     // No further crashes are injected for now, because they could hide the consequences of this crash.
     this.#persistenceChecker = undefined;
-    this.#takeStep(node, { kind: 'restart', sendCount: stateLoss.message.position + 1 });
+    this.#takeStep(node, { kind: 'restart', callCount: stateLoss.callCount });
     this.#exploitStateLoss(node, step);
     if (this.#random.chance(0.5)) this.#persistenceChecker = persistenceChecker;
   }

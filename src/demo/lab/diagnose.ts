@@ -58,7 +58,8 @@ const LOG_DETECTORS = [
 const MATCH_INDEX_DETECTORS = [...LOG_DETECTORS, detectStaleResponse, detectWrongMatchIndex];
 const COMMIT_DETECTORS = [...MATCH_INDEX_DETECTORS, detectWrongVote, detectWrongCommit, ...ELECTION_DETECTORS];
 
-function findCause(trace: Trace, { property, nodes }: Violation): Finding | undefined {
+function findCause(trace: Trace, violation: Violation): Finding | undefined {
+  const { property, nodes } = violation;
   const { simulation } = trace;
   const lastStep = at(trace.steps, trace.steps.length - 1);
   const { node, previousState, state, receivedMessage } = lastStep;
@@ -97,9 +98,7 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
       return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
-      return (
-        runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainUnappliedCommand(trace, simulation.node(at(nodes, 0)))
-      );
+      return runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainUnappliedCommand(trace, violation);
     case 'No storm':
       return lastStep.atMs === undefined ? undefined : explainMessageStorm(trace);
     case 'No exception':
@@ -113,7 +112,9 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
 export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
   const finding = findCause(createTrace(simulation), violation);
   if (finding === undefined) return { reread: RULES_BY_PROPERTY[violation.property] };
-  const { text, step, rulesToReread } = finding;
+  const { step, rulesToReread } = finding;
+  const hasRepeat = simulation.steps.some(({ input }) => input.kind === 'command' && input.isRepeated);
+  const text = hasRepeat ? `${finding.text} In this run, two commands have the same text.` : finding.text;
   if (step === undefined) return { cause: { text }, reread: rulesToReread };
   return {
     cause: { text, node: step.node, ...(step.position === undefined ? {} : { step: step.position }) },

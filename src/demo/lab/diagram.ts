@@ -4,7 +4,7 @@
  */
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
-import { formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
+import { describeCrash, formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
@@ -216,6 +216,8 @@ class Diagram {
     this.#addConsoleOutput(printed);
     const changes = listChanges(this.#findStateBefore(node, position), state);
     if (applied.length > 0) changes.push(`applies ${applied.join(' ')}`);
+    const nextInput = steps[position + 1]?.input;
+    if (nextInput?.kind === 'restart' && nextInput.cutAfter !== undefined) changes.push('does not finish this step');
     if (error !== undefined && position === steps.length - 1) changes.push('stops with the error below');
     if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer'))
       changes.push('no change, and nothing is sent');
@@ -235,11 +237,9 @@ class Diagram {
           ? `timer "${input.name}" fires`
           : `timer "${input.earlierName}" fires, and then "${input.name}"`;
       case 'command':
-        return `a client sends the command ${input.command}`;
+        return `a client sends the command ${input.command}${input.isRepeated ? ' again' : ''}`;
       case 'restart':
-        return input.isTorn
-          ? 'crashes after its last send() and before the persist() that follows, and restarts'
-          : 'crashes and restarts';
+        return describeCrash(input);
       case 'message': {
         const message = this.#messages.get(input.id);
         if (message === undefined) return 'a message';

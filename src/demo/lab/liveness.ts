@@ -5,7 +5,7 @@
  */
 import { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './isolated-node.ts';
-import { Violation } from './safety.ts';
+import { type Property, Violation, isSameEntry } from './safety.ts';
 import {
   type FaultFreePlan,
   type Message,
@@ -143,9 +143,9 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
 }
 
 /**
- * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, a command must reach all running
- * nodes, and from stage 3 on they must apply it. The steps of this phase are added to `simulation.steps`, and are the only ones that
- * have an `atMs`.
+ * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, its earlier commands and
+ * then new ones must reach all running nodes, and from stage 3 on they must apply them. The steps of this phase are added to
+ * `simulation.steps`, and are the only ones that have an `atMs`.
  * @throws {Violation} if a liveness or safety property is violated
  */
 export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): void {
@@ -157,25 +157,41 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
 
   const limitMs =
     timeoutMs * Math.max(REPLICATION_LIMIT_IN_TIMEOUTS, REPLICATION_TIMEOUTS_PER_ENTRY * simulation.longestLogLength);
-  const input = phase.takeStep(leader.id, { kind: 'command' })?.input;
-  const command = input?.kind === 'command' ? input.command : undefined;
-  const expectAllCatchUp = (
-    property: Violation['property'],
-    problemText: string,
-    isBehind: (node: LabNode) => boolean,
-  ): void => {
-    if (phase.runUntil(() => !phase.runningNodes.some(isBehind), limitMs)) return;
-    const { id } = isBehind(leader) ? leader : (phase.runningNodes.find(isBehind) ?? leader);
-    const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${problemText}.`;
-    throw new Violation(property, text, [...new Set([id, leader.id])]);
+  /** Waits until all nodes have, and apply, the leader's first entry with this command from `offset` on. */
+  const awaitCommand = (command: string, offset: number, sinceText: string): void => {
+    const findIndex = (): number =>
+      leader.state.log.findIndex((entry, i) => i >= offset && entry.command === command) + 1;
+    const expectAll = (property: Property, problemText: string, isDone: (node: LabNode) => boolean): void => {
+      if (phase.runUntil(() => phase.runningNodes.every(isDone), limitMs)) return;
+      const { id } = [leader, ...phase.runningNodes].find((node) => !isDone(node)) ?? leader;
+      const index = findIndex();
+      const text = `${formatSeconds(limitMs)} after ${sinceText}, n${id} ${problemText}.`;
+      throw new Violation(property, text, [...new Set([id, leader.id])], { command, ...(index > 0 && { index }) });
+    };
+    expectAll('Commands arrive', 'does not have it in its log', ({ state }) => {
+      const index = findIndex();
+      return isSameEntry(state.log[index - 1], leader.state.log[index - 1]);
+    });
+    if (simulation.stage < 3) return;
+    const commandCount = leader.state.log.slice(0, findIndex()).filter((entry) => entry.command !== null).length;
+    expectAll('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount >= commandCount);
   };
-  expectAllCatchUp(
-    'Commands arrive',
-    'does not have it in its log',
-    ({ state }) => !state.log.some((entry) => entry.command === command),
-  );
-  if (simulation.stage < 3) return;
 
-  const commandCount = leader.state.log.filter((entry) => entry.command !== null).length;
-  expectAllCatchUp('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < commandCount);
+  // Accepted work comes first, because a new command would make up for lost messages. An uncommitted entry of an earlier term may
+  // have to wait for an entry of the leader's own term (§5.4.2).
+  const { log, currentTerm, commitIndex } = leader.state;
+  const dueEntries = log.at(-1)?.term === currentTerm ? log : log.slice(0, commitIndex);
+  const dueOffset = dueEntries.findLastIndex(({ command }) => command !== null);
+  const dueCommand = dueEntries[dueOffset]?.command;
+  const dueText = `the faults ended with the command ${dueCommand} in the log of the leader n${leader.id}`;
+  if (typeof dueCommand === 'string') awaitCommand(dueCommand, dueOffset, dueText);
+
+  const offset = leader.state.log.length;
+  const inputs = (plan.hasBurst ? [true, false, false] : [false]).map((isRepeated) =>
+    leader.state.role === 'leader' ? phase.takeStep(leader.id, { kind: 'command', isRepeated })?.input : undefined,
+  );
+  for (const { command } of inputs.filter((input) => input?.kind === 'command'))
+    awaitCommand(command, offset, `a client sent the command ${command} to n${leader.id}`);
+  if (phase.runUntil(() => leader.state.role !== 'leader', timeoutMs))
+    throw new Violation('A leader stays', `n${leader.id} loses its leadership after a command.`, [leader.id]);
 }

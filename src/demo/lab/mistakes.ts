@@ -5,6 +5,7 @@
 import { at } from '../../lib/assert.ts';
 import { truncateAndSanitize } from './code-error.ts';
 import { RULES } from './figure2.ts';
+import { findLostFields } from './persistence.ts';
 import type { NodeState } from './protocol.ts';
 import { countCommonEntries, formatEntry, isSameEntry } from './safety.ts';
 import {
@@ -44,22 +45,28 @@ export const detectLostState: Detector = (step, trace) => {
   const changeStep = ownSteps.findLast((earlier) =>
     lostFieldFormatters.some((format) => format(earlier.previousState) !== format(earlier.state)),
   );
-  if (changeStep === undefined || !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0))
-    return undefined;
   const [stateBeforeText, stateAfterText] = [previousState, state].map((each) =>
     lostFieldFormatters.map((format) => format(each)).join(', '),
   );
-  const effectKinds = changeStep.effects.map(({ kind }) => kind);
   const persistStep = ownSteps.findLast(({ effects }) => effects.some(({ kind }) => kind === 'persist'));
   const savedJson = truncateAndSanitize(
     persistStep?.effects.findLast((effect) => effect.kind === 'persist')?.json ?? '',
   );
+  const lastStep = ownSteps.at(-1);
+  if (input.isTorn && input.cutAfter !== undefined && lastStep?.sent.length === 0) {
+    if (findLostFields(previousState, state).length === 0) return undefined;
+    const text = `n${node} had ${stateBeforeText} before this step, but restarted with ${stateAfterText}. It crashed between two writes, and the earlier one was ${savedJson}.`;
+    return createFinding(lastStep, text, RULES.persistent);
+  }
+  if (changeStep === undefined || !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0))
+    return undefined;
   const text = `n${node} sent messages with ${stateBeforeText} in memory, but restarted with ${stateAfterText}.`;
   if (persistStep?.input.kind === 'restart' && ownSteps.indexOf(persistStep) > ownSteps.indexOf(changeStep))
     return createFinding(persistStep, `${text} In this step its constructor persisted ${savedJson}.`, RULES.persistent);
   let detail = `Its constructor got what it had last persisted: ${savedJson}.`;
-  if (!effectKinds.includes('persist')) detail = 'It did not call persist() in this step.';
-  else if (input.isTorn) detail = 'The crash came between its send() and a later persist().';
+  if (input.isTorn && changeStep === lastStep) detail = 'The crash came between its send() and a later persist().';
+  else if (!changeStep.effects.some(({ kind }) => kind === 'persist'))
+    detail = 'It did not call persist() in this step.';
   return createFinding(changeStep, `${text} ${detail}`, RULES.persistent);
 };
 
@@ -288,9 +295,15 @@ export const detectWrongFollowerLog: Detector = (step) => {
   );
 };
 
-/** A leader appends a command with a term other than its own, or changes its log in some other way. */
-export const detectWrongLeaderLog: Detector = (step) => {
+/** A leader appends a command with a term other than its own, or after it was deposed, or changes its log in some other way. */
+export const detectWrongLeaderLog: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
+  const newEntry = state.log.length > previousState.log.length ? state.log.at(-1) : undefined;
+  if (input.kind === 'timer' && newEntry !== undefined && previousState.role !== 'leader' && state.role !== 'leader') {
+    const text = `n${node} is a ${previousState.role} when its timer "${input.earlierName ?? input.name}" fires, and appends ${formatEntry(newEntry)}, which no leader has created.`;
+    if (!listEarlierSteps(trace, step).some((each) => each.state.log.some((entry) => isSameEntry(entry, newEntry))))
+      return createFinding(step, text, RULES.clientCommand);
+  }
   const isAppendOnly = countCommonEntries(previousState.log, state.log) === previousState.log.length;
   if (
     !isAppendOnly &&

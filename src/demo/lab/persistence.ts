@@ -4,9 +4,10 @@
  * original. A difference is not a failure, because some differences are harmless. It only tells the adversary when to crash the
  * node.
  */
+import { at } from '../../lib/assert.ts';
 import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';
-import type { Message, Step, LabSimulation } from './simulation.ts';
+import { type Step, type LabSimulation, listCalls } from './simulation.ts';
 import { readMessageField } from './trace.ts';
 
 /** The instance id under which the program keeps the rebuilt copy of a node. No node has this id. */
@@ -15,13 +16,15 @@ const CACHED_COPIES_MAX = 10_000;
 
 type PersistentField = 'currentTerm' | 'votedFor' | 'log';
 
-/** What a node would lose in a crash right after it sent a message. */
+/** What a node would lose in a crash right after a send or a write. */
 interface StateLoss {
-  readonly message: Message;
+  /** The number of sends and writes of the step that come before the crash. */
+  readonly callCount: number;
   readonly fields: readonly PersistentField[];
 }
 
-function findLostFields(state: NodeState, copy: NodeState | undefined): readonly PersistentField[] {
+/** Returns the fields of `state` that a node has lost if it restarts as `copy`. */
+export function findLostFields(state: NodeState, copy: NodeState | undefined): readonly PersistentField[] {
   if (copy === undefined) return ['currentTerm', 'votedFor', 'log'];
   const fields: PersistentField[] = [];
   if (copy.currentTerm < state.currentTerm) fields.push('currentTerm');
@@ -43,10 +46,11 @@ export class PersistenceChecker {
    */
   readonly #copies = new Map<string, NodeState | undefined>();
 
-  /** Finds the last message of a step after which a crash would lose state, and returns it with the lost fields. */
+  /** Finds the last send of a step after which a crash would lose state, or else such a write. */
   findStateLoss(simulation: LabSimulation, step: Step): StateLoss | undefined {
+    const calls = listCalls(step);
     for (const message of step.sent.toReversed()) {
-      const copy = this.#rebuildState(simulation, message);
+      const copy = this.#rebuildState(simulation, step.node, message.savedState);
       const fields = findLostFields(step.state, copy);
       if (fields.length === 0) continue;
       // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an earlier send
@@ -54,7 +58,7 @@ export class PersistenceChecker {
       // and persists the state after its last send, unless the message has a term that was not persisted.
       const mayPrecedeChange =
         step.input.kind === 'timer' &&
-        step.effects.findLast(({ kind }) => kind === 'send' || kind === 'persist')?.kind === 'persist' &&
+        calls.at(-1)?.kind === 'persist' &&
         Number(readMessageField(message, 'term') ?? 0) <= (copy?.currentTerm ?? -1);
       if (message === step.sent.at(-1) && !mayPrecedeChange) {
         this.note ??= {
@@ -62,12 +66,20 @@ export class PersistenceChecker {
           reread: 'State: what is persistent, and when it is written',
         };
       }
-      return { message, fields };
+      const sends = calls.filter(({ kind }) => kind === 'send');
+      return { callCount: calls.indexOf(at(sends, message.position)) + 1, fields };
+    }
+    // A write before the last one is suspect if it holds neither the state before the step nor the state after it.
+    for (const write of calls.filter((call) => call.kind === 'persist').slice(0, -1)) {
+      const copy = this.#rebuildState(simulation, step.node, write.json);
+      const fields = findLostFields(step.previousState, copy);
+      if (fields.length > 0 && findLostFields(step.state, copy).length > 0)
+        return { callCount: calls.indexOf(write) + 1, fields };
     }
     return undefined;
   }
 
-  #rebuildState(simulation: LabSimulation, { from, savedState }: Message): NodeState | undefined {
+  #rebuildState(simulation: LabSimulation, from: number, savedState: string | undefined): NodeState | undefined {
     const key = `${from} ${savedState}`;
     if (!this.#copies.has(key)) {
       if (this.#copies.size === CACHED_COPIES_MAX) this.#copies.clear();

@@ -96,9 +96,12 @@ export interface FailureStep {
     /** A step may cover several timers. `name` is the last one, and `earlierName` is another one that changed the state. */
     | { readonly kind: 'timer'; readonly name: string; readonly earlierName?: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
-    | { readonly kind: 'command'; readonly command: string }
-    /** `isTorn` is true if the crash came between the node's last `send()` and a later `persist()`, which was therefore lost. */
-    | { readonly kind: 'restart'; readonly isTorn: boolean };
+    | { readonly kind: 'command'; readonly command: string; readonly isRepeated?: boolean }
+    /**
+     * `isTorn` is true if the crash came before a `persist()` of the node's last step, which was therefore lost. The crash came
+     * after the last `send()` of that step, unless `cutAfter` names another call, such as `persist() number 1`.
+     */
+    | { readonly kind: 'restart'; readonly isTorn: boolean; readonly cutAfter?: string };
   /** The node's state after the step. It is unchanged if the step ended with an error. */
   readonly state: NodeState;
   readonly sent: readonly SentMessage[];
@@ -121,6 +124,8 @@ export interface Failure {
   readonly nodes: readonly number[];
   /** The index of the affected log entry, if there is one. */
   readonly index?: number;
+  /** The command that did not reach a node or was not applied, if that is the failure. */
+  readonly command?: string;
   /** The state of each node after its constructor, with what the constructor sent and printed. */
   readonly start: readonly Pick<FailureStep, 'node' | 'state' | 'sent' | 'printed'>[];
   readonly steps: readonly FailureStep[];
@@ -153,7 +158,7 @@ export interface Note {
   readonly reread: string;
 }
 
-/** What happened in the runs of a stage, not counting their fault-free phases. */
+/** What happened in the adversary's runs of a stage, not counting their fault-free phases. */
 export interface Situations {
   readonly electionsWon: number;
   /** The number of terms that had more than one candidate. */

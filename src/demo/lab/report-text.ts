@@ -1,7 +1,7 @@
 /** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
 import { parseJson } from '../../lib/validate.ts';
 import { clip, makePrintable, measureWidth } from '../tui/text.ts';
-import type { Entry, SentMessage } from './protocol.ts';
+import type { Entry, FailureStep, SentMessage } from './protocol.ts';
 import { formatEntry } from './safety.ts';
 
 /** A line of a report. `style` sets the colour of `text`. `margin` is a prefix that is never coloured or wrapped. */
@@ -49,6 +49,12 @@ function splitWord(word: string, availableColumns: number): readonly string[] {
     piece += character;
   }
   return [...pieces, piece];
+}
+
+/** Describes a crash, with the point in the node's last step at which it came. */
+export function describeCrash({ isTorn, cutAfter }: FailureStep['input'] & { kind: 'restart' }): string {
+  if (cutAfter !== undefined) return `crashes within the previous step, right after ${cutAfter}, and restarts`;
+  return `crashes ${isTorn ? 'after its last send() and before the persist() that follows, ' : ''}and restarts`;
 }
 
 /** Formats a log as `[a¹ b²]`. The middle of a long log is omitted. */

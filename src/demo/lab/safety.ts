@@ -31,7 +31,7 @@ export class Violation extends Error {
   override readonly name = 'Violation';
   readonly property: Property;
   readonly nodes: readonly number[];
-  readonly details: { readonly index?: number; readonly error?: CodeError };
+  readonly details: { readonly index?: number; readonly command?: string; readonly error?: CodeError };
 
   constructor(property: Property, text: string, nodes: readonly number[], details: Violation['details'] = {}) {
     super(text);

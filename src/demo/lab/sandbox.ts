@@ -16,6 +16,7 @@ import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
 
 const CALLS_PER_EVENT_MAX = 2000;
+const UNMERGED_CALLS_MAX = 100;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
@@ -167,8 +168,9 @@ export class Sandbox {
 
   #record(effect: Effect): void {
     const callsMax = CALLS_PER_EVENT_MAX * this.#limitFactor;
-    // A node may persist its whole log once for each entry of a long message. Only the last copy can matter.
-    if (effect.kind === 'persist' && this.effects.at(-1)?.kind === 'persist') this.effects.pop();
+    // A node may persist its whole log once for each entry of a long message. To bound the memory, later copies are merged.
+    const isMerged = effect.kind === 'persist' && this.effects.length > UNMERGED_CALLS_MAX;
+    if (isMerged && this.effects.at(-1)?.kind === 'persist') this.effects.pop();
     this.effects.push(effect);
     if (++this.#callCount <= callsMax) return;
     const message = `The node calls io more than ${callsMax} times for one event.`;

@@ -12,11 +12,14 @@ import { PROPERTY_DEFINITIONS } from './safety.ts';
 import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './simulation.ts';
 import { NO_SITUATIONS, addSituations, explainShortfall } from './situations.ts';
+import { walkRandomly } from './walk.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
 /** Every run whose number is a multiple of this interval ends with a fault-free phase. */
 const FAULT_FREE_RUN_INTERVAL = 5;
+/** Every run whose number is a multiple of this interval is a random walk. */
+const WALK_INTERVAL = 7;
 const LEADERSHIP_PERIODS_MAX = 6;
 /** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
 const UNPERSISTED_RUNS_FACTOR = 2;
@@ -28,10 +31,10 @@ const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
  * are shorter.
  */
 const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
-  { stage: 1, sizes: [3, 4, 5], runCounts: [250, 80, 70] },
-  { stage: 2, sizes: [3, 5], runCounts: [300, 100] },
-  { stage: 3, sizes: [3, 4, 5], runCounts: [500, 50, 450] },
-  { stage: 4, sizes: [3, 5], runCounts: [400, 80] },
+  { stage: 1, sizes: [3, 4, 5], runCounts: [280, 90, 80] },
+  { stage: 2, sizes: [3, 5], runCounts: [340, 110] },
+  { stage: 3, sizes: [3, 4, 5], runCounts: [570, 60, 520] },
+  { stage: 4, sizes: [3, 5], runCounts: [460, 90] },
 ];
 
 export interface CheckOptions {
@@ -58,6 +61,11 @@ function playNumberedRun(
     const random = new Random(`${setup.seed}/adversary`);
     if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
     const adversary = new Adversary(simulation, random, persistenceChecker);
+    if (runNumber % WALK_INTERVAL === 0) {
+      // Walks do not count as situations, because they cannot make up for goals that the adversary fails to reach.
+      walkRandomly(simulation, random);
+      return random.chance(0.3) ? adversary.planFaultFreePhase() : undefined;
+    }
     adversary.runLeadershipPeriods(1 + (runNumber % LEADERSHIP_PERIODS_MAX));
     onAttackEnd(simulation.steps);
     return runNumber % FAULT_FREE_RUN_INTERVAL === 0

@@ -2,6 +2,7 @@
  * Runs and replays simulations. It also shrinks a failing run by removing actions for as long as the same property is still
  * violated.
  */
+import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { checkLiveness } from './liveness.ts';
 import type { StudentProgram, Stage } from './protocol.ts';
@@ -76,12 +77,13 @@ function replay(
   faultFreePlan: FaultFreePlan | undefined,
 ): FailedRun | undefined {
   return playRun(setup, (simulation) => {
-    for (const { id, node, trigger, randomValue } of actions) {
+    for (const { atMs: _, ...action } of actions) {
+      const { node, trigger } = action;
       if (trigger.kind === 'message') {
         const message = findMessage(simulation, trigger.message);
-        if (message !== undefined) simulation.execute({ id, node, trigger: { kind: 'message', message }, randomValue });
+        if (message !== undefined) simulation.execute({ ...action, trigger: { kind: 'message', message } });
       } else if (trigger.kind !== 'command' || simulation.node(node).state.role === 'leader') {
-        simulation.execute({ id, node, trigger, randomValue });
+        simulation.execute(action);
       }
     }
     return faultFreePlan;
@@ -141,7 +143,15 @@ export function shrink(run: FailedRun): FailedRun {
       }
     }
   }
-  if (shortestRun.faultFreePlan !== undefined)
-    tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, downNodeIds: [] });
+  // A repeated command, a crash within a step, a burst and a node that is down stay only if the failure needs them.
+  for (let position = 0; position < shortestRun.actions.length; position++) {
+    const { actions, faultFreePlan } = shortestRun;
+    const { trigger, ...action } = at(actions, position);
+    if ((trigger.kind === 'command' && trigger.isRepeated) || (trigger.kind === 'restart' && trigger.callCount))
+      tryRun(actions.with(position, { ...action, trigger: { kind: trigger.kind } }), faultFreePlan);
+  }
+  for (const change of [{ hasBurst: false }, { downNodeIds: [] }])
+    if (shortestRun.faultFreePlan !== undefined)
+      tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, ...change });
   return shortestRun;
 }

@@ -4,6 +4,7 @@
  * duplication by delivering it twice.
  */
 import { at, unreachable } from '../../lib/assert.ts';
+import { omitUndefined } from '../../lib/options.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Effect, NodeEvent, NodeState, StudentProgram, SentMessage, Stage, FailureStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
@@ -39,14 +40,15 @@ export type Trigger =
   /** If `withinMs` is set, at most that much time passes on the node's clock, so timers that are due later do not fire. */
   | { readonly kind: 'timer'; readonly withinMs?: number }
   | { readonly kind: 'message'; readonly message: Message }
-  | { readonly kind: 'command' }
+  /** A repeated command has the same text as the command before it. */
+  | { readonly kind: 'command'; readonly isRepeated?: boolean }
   /**
    * Crashes and restarts the node. If the node's last step sent messages, the crash happens right after the last send.
    *
-   * `sendCount` makes the crash happen earlier: only that many of the step's messages are sent. It has an effect only if the
+   * `callCount` makes the crash happen after that many of the step's sends and writes instead. It has an effect only if the
    * restart directly follows the step.
    */
-  | { readonly kind: 'restart'; readonly sendCount?: number };
+  | { readonly kind: 'restart'; readonly callCount?: number };
 
 /** A trigger for a specific node. A run can be replayed from the list of its actions. */
 export interface Action {
@@ -55,6 +57,8 @@ export interface Action {
   readonly node: number;
   readonly trigger: Trigger;
   readonly randomValue: number;
+  /** The share of the time until the node's next timer that passes before the action. It decides the order of later timers. */
+  readonly idleShare?: number;
   /**
    * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. If it is set, a
    * `timer` trigger fires exactly one timer.
@@ -95,6 +99,8 @@ export interface FaultFreePlan {
   readonly seed: number;
   /** The ids of the nodes that stay down. These nodes are a minority. */
   readonly downNodeIds: readonly number[];
+  /** Whether the leader gets three commands at once instead of one. The first of them repeats an earlier command. */
+  readonly hasBurst?: boolean;
 }
 
 /** Returns the timer of a node that is due first. */
@@ -102,6 +108,11 @@ export function findNextTimer(node: LabNode): { readonly name: string; readonly 
   let next: { name: string; dueMs: number } | undefined;
   for (const [name, dueMs] of node.timers) if (next === undefined || dueMs < next.dueMs) next = { name, dueMs };
   return next;
+}
+
+/** Returns the sends and writes of a step. A crash can follow each of them. */
+export function listCalls({ effects }: Step): readonly (Effect & { kind: 'send' | 'persist' })[] {
+  return effects.filter((effect) => effect.kind === 'send' || effect.kind === 'persist');
 }
 
 export class LabSimulation {
@@ -115,6 +126,8 @@ export class LabSimulation {
   readonly steps: Step[] = [];
   readonly sentMessages: Message[] = [];
   #commandCount = 0;
+  /** The last step that was the first to commit an entry. The safety checker has recorded that, so no crash may undo the step. */
+  #committingStep: Step | undefined;
 
   /** @param safetyStage the stage whose safety properties are checked */
   constructor(program: StudentProgram, size: number, stage: Stage, safetyStage: Stage = stage) {
@@ -164,6 +177,8 @@ export class LabSimulation {
     const { trigger } = action;
     const node = this.node(action.node);
     node.clockMs = action.atMs ?? node.clockMs;
+    if (action.idleShare)
+      node.clockMs += action.idleShare * ((findNextTimer(node)?.dueMs ?? node.clockMs) - node.clockMs);
     switch (trigger.kind) {
       case 'timer':
         return this.#fireTimers(node, action, node.clockMs + (trigger.withinMs ?? Infinity));
@@ -179,13 +194,16 @@ export class LabSimulation {
       }
       case 'command': {
         // The commands are named a, b, c and so on.
-        const event = { kind: 'command', command: (10 + this.#commandCount++).toString(36) } as const;
+        const isRepeated = trigger.isRepeated === true && this.#commandCount > 0;
+        if (!isRepeated) this.#commandCount += 1;
+        const event = { kind: 'command', command: (9 + this.#commandCount).toString(36), isRepeated } as const;
         return this.#handleEvent(node, this.#recordStep(this.steps, action, event), event);
       }
       case 'restart': {
-        if (trigger.sendCount !== undefined) this.#withdrawMessages(node, trigger.sendCount);
+        const cutAfter = trigger.callCount === undefined ? undefined : this.#cutLastStep(node, trigger.callCount);
         const isTorn = node.savedState !== node.savedStateAtCrash;
-        return this.#boot(node, this.#recordStep(this.steps, action, { kind: 'restart', isTorn }));
+        const input = { kind: 'restart', isTorn, ...omitUndefined({ cutAfter }) } as const;
+        return this.#boot(node, this.#recordStep(this.steps, action, input));
       }
       default:
         return unreachable(trigger);
@@ -216,18 +234,22 @@ export class LabSimulation {
     return this.#handleEvent(node, step, { kind: 'start', peers: node.peers, savedState: node.savedState });
   }
 
-  /**
-   * Discards all but the first `sendCount` messages of the step that the node has just taken, as if it had crashed before sending
-   * the others.
-   */
-  #withdrawMessages(node: LabNode, sendCount: number): void {
+  /** Undoes the step that the node has just taken, except for its first `callCount` sends and writes. Names the last of these. */
+  #cutLastStep(node: LabNode, callCount: number): string | undefined {
     const step = this.steps.at(-1);
-    const lastMessage = step?.sent[sendCount - 1];
-    if (step?.node !== node.id || lastMessage === undefined || step.state.commitIndex > step.previousState.commitIndex)
-      return;
-    step.sent.length = sendCount;
-    this.sentMessages.length = lastMessage.id + 1;
-    node.savedStateAtCrash = lastMessage.savedState;
+    if (step?.node !== node.id || step === this.#committingStep) return undefined;
+    const lastCall = listCalls(step)[callCount - 1];
+    if (lastCall === undefined) return undefined;
+    step.effects.length = step.effects.indexOf(lastCall) + 1;
+    const count = (kind: Effect['kind']): number => step.effects.filter((effect) => effect.kind === kind).length;
+    this.sentMessages.length -= step.sent.splice(count('send')).length;
+    step.applied.length = step.effects.filter((effect) => effect.kind === 'apply' && effect.command !== null).length;
+    step.printed.splice(count('print'));
+    node.savedStateAtCrash = lastCall.kind === 'persist' ? lastCall.json : step.sent.at(-1)?.savedState;
+    // The state at the end of the step was neither reached nor shown to a peer, so a report must not show it either.
+    if (step.sent.length === 0 && node.savedStateAtCrash !== node.savedState)
+      node.state = step.state = step.previousState;
+    return `${lastCall.kind}() number ${count(lastCall.kind)}`;
   }
 
   /**
@@ -269,10 +291,9 @@ export class LabSimulation {
       if (effect.kind !== 'apply' || effect.command === null) continue;
       this.safety.checkApply(node.id, effect.command, node.appliedCount++);
     }
-    // Records which persisted state a later restart will find. Normally the simulated crash happens right after this step's last
-    // send. If the step has committed an entry, the safety checker has already recorded the commit, so the crash must happen
-    // after the whole step instead.
-    const lastMessage = this.safety.committed.length > committedCount ? undefined : step.sent.at(-1);
+    if (this.safety.committed.length > committedCount) this.#committingStep = step;
+    // Records which persisted state a later restart will find. Normally the crash happens right after this step's last send.
+    const lastMessage = step === this.#committingStep ? undefined : step.sent.at(-1);
     node.savedStateAtCrash = lastMessage === undefined ? node.savedState : lastMessage.savedState;
     return step;
   }

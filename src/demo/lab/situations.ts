@@ -13,25 +13,15 @@ interface Requirement {
   readonly firstStage: Stage;
   /** The least count with which a stage passes. It is about a tenth of what the solutions in test/demo/lab reach. */
   readonly countMin: number;
-  readonly likelyReason: string;
 }
 
-const DELAY_REASON =
-  'The likely reason is that the node sends or handles messages only after a long delay, for example from a queue on a timer.';
-
-/** A situation depends on those before it, so the first requirement that is not met gives the best reason. */
 const REQUIREMENTS: readonly Requirement[] = [
-  { situation: 'electionsWon', firstStage: 1, countMin: 100, likelyReason: DELAY_REASON },
-  {
-    situation: 'contestedTerms',
-    firstStage: 1,
-    countMin: 5,
-    likelyReason: 'A node may need several timeouts or rounds of messages before it becomes a candidate.',
-  },
-  { situation: 'longestLog', firstStage: 2, countMin: 10, likelyReason: 'A leader may drop or delay commands.' },
-  { situation: 'logsRepaired', firstStage: 2, countMin: 20, likelyReason: DELAY_REASON },
-  { situation: 'commitsAcrossTerms', firstStage: 3, countMin: 20, likelyReason: DELAY_REASON },
-  { situation: 'restartsWithState', firstStage: 4, countMin: 100, likelyReason: 'A restarted node may stay silent.' },
+  { situation: 'electionsWon', firstStage: 1, countMin: 100 },
+  { situation: 'contestedTerms', firstStage: 1, countMin: 5 },
+  { situation: 'longestLog', firstStage: 2, countMin: 10 },
+  { situation: 'logsRepaired', firstStage: 2, countMin: 20 },
+  { situation: 'commitsAcrossTerms', firstStage: 3, countMin: 20 },
+  { situation: 'restartsWithState', firstStage: 4, countMin: 100 },
 ];
 
 const FORMATTERS: Readonly<Record<keyof Situations, (count: number) => string>> = {
@@ -87,10 +77,10 @@ export function formatSituations(stage: Stage, situations: Situations): string {
     .join(' and ');
 }
 
-/** Says what the runs of a stage lack for a pass, and the likely reason. Returns undefined if they have reached enough. */
+/** Says what the runs of a stage lack for a pass. Returns undefined if they have reached enough. */
 export function explainShortfall(stage: Stage, situations: Situations): string | undefined {
-  const unmet = REQUIREMENTS.find((each) => each.firstStage <= stage && situations[each.situation] < each.countMin);
-  if (unmet === undefined) return undefined;
-  const reachedText = FORMATTERS[unmet.situation](situations[unmet.situation]);
-  return `Under faults, the runs reached ${reachedText}, but a pass needs ${unmet.countMin}. ${unmet.likelyReason}`;
+  const texts = REQUIREMENTS.filter(
+    (each) => each.firstStage <= stage && situations[each.situation] < each.countMin,
+  ).map(({ situation, countMin }) => `${FORMATTERS[situation](situations[situation])} (a pass needs ${countMin})`);
+  return texts.length === 0 ? undefined : `The adversary reached ${new Intl.ListFormat('en').format(texts)}.`;
 }

@@ -20,9 +20,10 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 // * Messages and saved state are copied as JSON, so they cannot hold a Map, a Set or a function.
 // * A message may be lost, late, reordered or repeated. Without faults, it arrives after 5 ms.
 //   Election timeouts of 150 to 300 ms and a heartbeat every 50 ms work well. Without faults, a majority
-//   must elect a stable leader, and all running nodes must get and apply a new command.
-// * In stage 4, a node may crash at any time, even right after io.send. It loses its fields and
-//   timers, and its state machine is empty again. Only what it gave to io.persist survives.
+//   must elect a stable leader, and all running nodes must get and apply its commands, old and new.
+// * Two commands may have the same text. Anything may happen between io.setTimer and onTimer.
+// * In stage 4, a node may crash at any time, even right after io.send or io.persist. It loses its
+//   fields and timers, and its state machine is empty again. Only what it last persisted survives.
 // * The output of console.log appears in the report, at the step that printed it.
 // * You may import your own files by relative paths, but no packages.
 

@@ -6,7 +6,7 @@ import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
 import { LATENCY_MS } from './liveness.ts';
 import { measureTimeouts } from './isolated-node.ts';
-import { countCommonEntries } from './safety.ts';
+import { type Violation, countCommonEntries } from './safety.ts';
 import {
   type Detector,
   type Finding,
@@ -319,18 +319,17 @@ export function explainNoLeader(trace: Trace, runningNodes: readonly LabNode[]):
   );
 }
 
-/** Explains why the last command has not reached the log of a node, or has not been applied by it. */
-export function explainUnappliedCommand(trace: Trace, node: LabNode): Finding | undefined {
-  const commandStep = trace.steps.findLast(({ input }) => input.kind === 'command');
-  if (commandStep?.input.kind !== 'command') return undefined;
-  const { command } = commandStep.input;
-  const leader = trace.simulation.node(commandStep.node);
-  if (leader.state.currentTerm !== commandStep.state.currentTerm) return explainLostLeader(trace);
-  const index = leader.state.log.findIndex((entry) => entry.command === command) + 1;
+/** Explains why a command has not reached the log of a node, or has not been applied by it. */
+export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violation): Finding | undefined {
+  const { command, index = 0 } = details;
+  const [node, leader] = [trace.simulation.node(at(nodes, 0)), trace.simulation.node(at(nodes, nodes.length - 1))];
+  const commandStep = trace.steps.findLast(({ input }) => input.kind === 'command' && input.command === command);
+  if (commandStep === undefined) return undefined;
+  if (leader.state.role !== 'leader') return explainLostLeader(trace);
   if (index === 0)
     return createFinding(
       commandStep,
-      `n${leader.id} gets the command ${command} from a client, and its log stays ${formatLog(leader.state)}.`,
+      `n${leader.id} gets the command ${command} from a client, and adds no entry for it. Its log is ${formatLog(leader.state)}.`,
       RULES.clientCommand,
     );
   const laterSteps = trace.steps.slice(trace.steps.indexOf(commandStep));

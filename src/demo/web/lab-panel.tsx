@@ -4,7 +4,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';
 
 import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../lab/protocol.ts';
-import { formatMessage } from '../lab/report-text.ts';
+import { describeCrash, formatMessage } from '../lab/report-text.ts';
 import { formatServers } from '../lessons/diagram-steps.ts';
 
 import { Prose } from './prose.tsx';
@@ -129,9 +129,9 @@ function describeInput({ node, input }: FailureStep, message: SentMessage | unde
     case 'timer':
       return `The timer "${input.name}" of n${node} fires.`;
     case 'command':
-      return `A client sends ${input.command} to n${node}.`;
+      return `A client sends ${input.command} to n${node}${input.isRepeated ? ' again' : ''}.`;
     case 'restart':
-      return `n${node} crashes${input.isTorn ? ' after its last send(), before the next persist(),' : ''} and restarts.`;
+      return `n${node} ${describeCrash(input)}.`;
     case 'message': {
       const messageText = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
       return `n${node} receives ${messageText}${input.isRepeated ? ' again' : ''}.`;

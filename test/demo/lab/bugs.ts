@@ -3,7 +3,7 @@
  * edits apply to the reference solution, unless the bug's name begins with the name of another solution, such as `ticking:`.
  */
 import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
-import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
+import { EMPTY_HEARTBEATS, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
 
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
@@ -256,6 +256,93 @@ const PERSISTENCE_BUGS: readonly Bug[] = [
   },
 ];
 
+/** These bugs need a repeated command, a crash between two writes, a late timer, or the absence of a new command. */
+const RARE_EVENT_BUGS: readonly Bug[] = [
+  {
+    name: 'lost entries are not sent again',
+    stage: 2,
+    edits: [
+      ['replicate(peer: number) {', 'replicate(peer: number, hasEntries = true) {'],
+      ['this.log.slice(prevLogIndex + 1)', 'hasEntries ? this.log.slice(prevLogIndex + 1) : []'],
+      ['this.replicate(peer);', 'this.replicate(peer, false);'],
+      ['this.save(); this.broadcast();', 'this.save(); for (const peer of this.io.peers) this.replicate(peer);'],
+    ],
+  },
+  {
+    name: 'heartbeats stop after a command',
+    stage: 2,
+    edits: [['this.save(); this.broadcast();', "this.save(); this.broadcast(); this.io.clearTimer('heartbeat');"]],
+  },
+  {
+    name: 'follower does not store a repeated command',
+    stage: 2,
+    edits: [
+      [
+        'this.log[index]?.term !== entry.term',
+        '!this.log.some((old) => old.term === entry.term && old.command === entry.command)',
+      ],
+    ],
+  },
+  {
+    name: 'leader ignores a repeated command',
+    stage: 2,
+    edits: [
+      ['(command: string) {', '(command: string) { if (this.log.some((old) => old.command === command)) return;'],
+    ],
+  },
+  {
+    name: 'entries compared by command',
+    stage: 3,
+    edits: [['this.log[index]?.term !== entry.term', 'this.log[index]?.command !== entry.command']],
+  },
+  {
+    name: 'repeated command applied once',
+    stage: 3,
+    edits: [
+      [
+        'this.io.apply(this.log[++this.lastApplied].command);',
+        'if (this.log[this.lastApplied].command !== this.log[++this.lastApplied].command) this.io.apply(this.log[this.lastApplied].command);',
+      ],
+    ],
+  },
+  { name: 'batch appended by a deposed leader', stage: 2, edits: createBatchEdits('true') },
+  {
+    name: 'batch holds only the last command',
+    stage: 2,
+    edits: [...createBatchEdits("this.role === 'leader'"), ['this.batch.splice(0)', 'this.batch.splice(0).slice(-1)']],
+  },
+  {
+    name: 'vote cleared on disk before the term is raised',
+    stage: 4,
+    edits: [['this.currentTerm = term;', 'this.votedFor = null; this.save(); this.currentTerm = term;']],
+  },
+  {
+    name: 'candidate clears its vote on disk before the term is raised',
+    stage: 4,
+    edits: [['this.currentTerm += 1;', 'this.votedFor = null; this.save(); this.currentTerm += 1;']],
+  },
+  {
+    name: 'log cut on disk before it is written again',
+    stage: 4,
+    edits: [
+      [
+        'if (m.entries.length > 0) this.save();',
+        `if (m.entries.length > 0) {
+          const tail = this.log.splice(m.prevLogIndex + 1);
+          this.save();
+          this.log.push(...tail);
+          this.save();
+        }`,
+      ],
+    ],
+  },
+  {
+    name: 'Figure 8 with a strict check-quorum',
+    stage: 3,
+    edits: [...STRICT_CHECK_QUORUM, [' && this.log[n].term === this.currentTerm', '']],
+  },
+];
+
 /** Mistakes that are not about Raft. */
 const CODE_BUGS: readonly Bug[] = [
   {
@@ -277,7 +364,13 @@ const CODE_BUGS: readonly Bug[] = [
   },
 ];
 
-export const BUGS: readonly Bug[] = [...ELECTION_BUGS, ...LOG_BUGS, ...PERSISTENCE_BUGS, ...CODE_BUGS];
+export const BUGS: readonly Bug[] = [
+  ...ELECTION_BUGS,
+  ...LOG_BUGS,
+  ...PERSISTENCE_BUGS,
+  ...RARE_EVENT_BUGS,
+  ...CODE_BUGS,
+];
 
 export interface Deviation extends Fixture {
   readonly expectedNote: RegExp;

@@ -27,6 +27,7 @@ const SAMPLE: ReadonlySet<string> = new Set([
   'endless loop',
   'message storm',
   'callbacks: timer reset at every step-down',
+  'strict check-quorum',
   'ticking',
   'zero-based',
   'role objects',

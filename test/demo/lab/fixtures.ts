@@ -76,6 +76,35 @@ export function createOutboxEdits(delayMs: number): readonly Edit[] {
   ];
 }
 
+/** These edits make the leader step down unless a majority has answered its previous heartbeat, which is correct. */
+export const STRICT_CHECK_QUORUM: readonly Edit[] = [
+  [
+    "if (name === 'heartbeat') this.broadcast();",
+    `if (name === 'heartbeat') {
+      if (this.role !== 'leader') return;
+      if (!this.isMajority(this.heard.size + 1)) { this.role = 'follower'; return this.resetTimer(); }
+      this.heard.clear();
+      this.broadcast();
+    }`,
+  ],
+  ["this.role = 'leader';", "this.role = 'leader'; this.heard = new Set();"],
+  ['if (!m.success) {', 'this.heard.add(from); if (!m.success) {'],
+];
+
+/** These edits make the leader collect commands for 10 ms. It then appends them if `condition` holds. */
+export function createBatchEdits(condition: string): readonly Edit[] {
+  return [
+    [
+      'onCommand(command: string) { this.log.push({ term: this.currentTerm, command });',
+      `batch = [];
+      onCommand(command: string) { if (this.batch.push(command) === 1) this.io.setTimer('batch', 10); }
+      appendBatch() {
+        for (const command of this.batch.splice(0)) if (${condition}) this.log.push({ term: this.currentTerm, command });`,
+    ],
+    ["if (name === 'heartbeat')", "if (name === 'batch') this.appendBatch(); else if (name === 'heartbeat')"],
+  ];
+}
+
 /** Correct nodes, which must pass every stage. */
 export const SOLUTIONS: readonly Fixture[] = [
   { name: 'reference' },
@@ -87,6 +116,18 @@ export const SOLUTIONS: readonly Fixture[] = [
       [
         "this.role = 'follower'; this.resetTimer();",
         "if (this.role === 'candidate') this.votedFor = null; this.save(); this.role = 'follower'; this.resetTimer();",
+      ],
+    ],
+  },
+  { name: 'strict check-quorum', edits: STRICT_CHECK_QUORUM },
+  { name: 'batch of commands', edits: createBatchEdits("this.role === 'leader'") },
+  {
+    name: 'persists after each change',
+    edits: [
+      ['this.currentTerm = term;', 'this.currentTerm = term; this.save();'],
+      [
+        'this.log.splice(index, Infinity, entry);',
+        '{ this.log.length = index; this.save(); this.log.push(entry); this.save(); }',
       ],
     ],
   },

@@ -105,13 +105,13 @@ test('a crash between two sends keeps the second message from being sent', () =>
     const timeoutStep =
       simulation.execute({ id: 0, node: 1, trigger: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
     expect(new PersistenceChecker().findStateLoss(simulation, timeoutStep)).toMatchObject({
-      message: { to: 2 },
+      callCount: 1,
       fields: ['currentTerm', 'votedFor'],
     });
     const restartStep = simulation.execute({
       id: 1,
       node: 1,
-      trigger: { kind: 'restart', sendCount: 1 },
+      trigger: { kind: 'restart', callCount: 1 },
       randomValue: 0,
     });
     expect(restartStep).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });

@@ -16,7 +16,9 @@ test('a node that the adversary cannot drive is not tested, although it works on
   const result = await checkFixture({ name: '', edits }, 1);
   expect(result.outcome).toEqual({ kind: 'untested' });
   expect(result.untested.map(({ stage }) => stage)).toEqual(expect.arrayContaining([3, 4]));
-  expect(formatReport(result, { width: 1000, isColored: false })).toMatch(/Stage 3.*not tested\..*queue on a timer/);
+  expect(formatReport(result, { width: 1000, isColored: false })).toMatch(
+    /Stage 3.*not tested\. The adversary reached .*commits? across terms \(a pass needs 20\)\.$/m,
+  );
 });
 
 test('a wrong commit is reported if it comes first in a run that fails stage 2, which does not check commits', async () => {
