@@ -60,6 +60,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   readonly boundCallbacks: WeakMap<object, unknown> = new WeakMap();
   /** The arguments of the process's calls to services that have not ended yet. */
   readonly openCalls: Set<readonly unknown[]> = new Set();
+  /** Starts the calls of callbacks that had to wait for the process, oldest first. */
+  readonly waitingCalls: (() => void)[] = [];
   /** Whether the test has called a client of this process, which shows that the test runs this process's code. */
   isClientUsedByTest = false;
   isConnected = true;

@@ -52,6 +52,12 @@ function callFrom(caller: SimProcess, args: readonly unknown[], call: (args: unk
   });
 }
 
+/** Keeps calls in order. Each timer starts the oldest call, because a new timer can overtake those that a pause has delayed. */
+function waitForTurn(owner: SimProcess): Promise<void> {
+  owner.setTimer(0, () => owner.waitingCalls.shift()?.(), false);
+  return new Promise((resolve) => owner.waitingCalls.push(resolve));
+}
+
 /**
  * Makes a function run as `owner`, whichever process calls it. Each such call is a step, which waits while the owner is paused.
  * If the owner dies, the call rejects, as it would if a connection closed. Classes and wrappers are not bound.
@@ -72,8 +78,8 @@ function bindCallback(owner: unknown, callback: unknown): unknown {
     const isUrgent = !isAsync && [...owner.openCalls].some((callArgs) => callArgs.includes(callback));
     if (isUrgent && owner.isDead) throw new KilledError(`${owner.name} was killed`);
     if (!isUrgent) owner.beginStep(place);
-    const wait = (): Promise<void> => new Promise((resolve) => owner.setTimer(0, resolve, false));
-    const result = CURRENT_ENV.run(owner, () => (owner.isStopped && !isUrgent ? wait().then(call) : call()));
+    const mustWait = !isUrgent && (owner.isStopped || owner.waitingCalls.length > 0);
+    const result = CURRENT_ENV.run(owner, () => (mustWait ? waitForTurn(owner).then(call) : call()));
     if (!types.isPromise(result)) return result;
     return new Promise((resolve, reject) => {
       result.then(resolve, reject);

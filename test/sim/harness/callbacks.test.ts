@@ -40,6 +40,23 @@ test.each([
   });
 });
 
+test('a listener gets its events in order, even if one is emitted at the moment when a pause ends', async () => {
+  await simulate(ONE_RUN, async ({ spawn }) => {
+    const bus = new EventEmitter();
+    const jobs: number[] = [];
+    const anna = spawn('anna', () => bus.on('job', (job: number) => jobs.push(job)));
+    await anna.done;
+    anna.freeze();
+    bus.emit('job', 1);
+    await sleep(100);
+    bus.emit('job', 2);
+    anna.thaw();
+    bus.emit('job', 3);
+    await sleep(100);
+    expect(jobs).toEqual([1, 2, 3]);
+  });
+});
+
 test('a service sees a rejection if a process is killed during its callback', async () => {
   await simulate(ONE_RUN, async ({ spawn, service }) => {
     const events: string[] = [];
