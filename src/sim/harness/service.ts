@@ -52,6 +52,10 @@ function callFrom(caller: SimProcess, args: readonly unknown[], call: (args: unk
   });
 }
 
+function isListening(emitter: unknown, listener: () => unknown): boolean {
+  return emitter instanceof EventEmitter && emitter.eventNames().some((name) => emitter.listenerCount(name, listener));
+}
+
 /** Keeps calls in order. Each timer starts the oldest call, because a new timer can overtake those that a pause has delayed. */
 function waitForTurn(owner: SimProcess): Promise<void> {
   owner.setTimer(0, () => owner.waitingCalls.shift()?.(), false);
@@ -79,7 +83,10 @@ function bindCallback(owner: unknown, callback: unknown): unknown {
     if (isUrgent && owner.isDead) throw new KilledError(`${owner.name} was killed`);
     if (!isUrgent) owner.beginStep(place);
     const mustWait = !isUrgent && (owner.isStopped || owner.waitingCalls.length > 0);
-    const result = CURRENT_ENV.run(owner, () => (mustWait ? waitForTurn(owner).then(call) : call()));
+    // An emitter never calls a listener that was removed, so a removal also cancels the calls that wait.
+    const wasListening = mustWait && isListening(this, bound);
+    const callLater = (): unknown => (wasListening && !isListening(this, bound) ? undefined : call());
+    const result = CURRENT_ENV.run(owner, () => (mustWait ? waitForTurn(owner).then(callLater) : call()));
     if (!types.isPromise(result)) return result;
     return new Promise((resolve, reject) => {
       result.then(resolve, reject);

@@ -57,6 +57,24 @@ test('a listener gets its events in order, even if one is emitted at the moment 
   });
 });
 
+test('a listener that removes itself is not called again for the events of a pause', async () => {
+  await simulate(ONE_RUN, async ({ spawn }) => {
+    const bus = new EventEmitter();
+    const calls: string[] = [];
+    const takeOne = (job: string): void => {
+      bus.off('job', takeOne);
+      calls.push(job);
+    };
+    const anna = spawn('anna', () => bus.on('job', takeOne).once('job', () => calls.push('once')));
+    await anna.done;
+    anna.freeze();
+    for (const job of ['first', 'second']) bus.emit('job', job);
+    anna.thaw();
+    await sleep(100);
+    expect(calls).toEqual(['first', 'once']);
+  });
+});
+
 test('a service sees a rejection if a process is killed during its callback', async () => {
   await simulate(ONE_RUN, async ({ spawn, service }) => {
     const events: string[] = [];
