@@ -99,6 +99,7 @@ function bindCallback(owner: unknown, callback: unknown): unknown {
 }
 
 const on: Fake = (env, [event, listener], real) => real(event, bindCallback(env, listener));
+const ADDING_FAKES: Fakes = { on, once: on, addListener: on, prependListener: on, prependOnceListener: on };
 const off: Fake = (env, [event, listener], real, emitter) => {
   const bound = bindCallback(env, listener);
   const isBound = Reflect.apply(Reflect.get(EventEmitter.prototype, 'listenerCount'), emitter, [event, bound]) > 0;
@@ -106,4 +107,4 @@ const off: Fake = (env, [event, listener], real, emitter) => {
 };
 
 /** Fakes for `EventEmitter`, whose listeners run as the process that added them. */
-export const EMITTER_FAKES: Fakes = { on, once: on, addListener: on, prependListener: on, off, removeListener: off };
+export const EMITTER_FAKES: Fakes = { ...ADDING_FAKES, off, removeListener: off };

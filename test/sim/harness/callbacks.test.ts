@@ -75,6 +75,20 @@ test('a listener that removes itself is not called again for the events of a pau
   });
 });
 
+test.each(['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'] as const)(
+  'a listener that was added with %s() dies with its process',
+  async (method) => {
+    await simulate(ONE_RUN, async ({ spawn }) => {
+      const bus = new EventEmitter();
+      const anna = spawn('anna', () => bus[method]('job', () => expect.unreachable()));
+      await anna.done;
+      anna.crash();
+      expect(bus.emit('job')).toBe(true);
+      await sleep(100);
+    });
+  },
+);
+
 test('a service sees a rejection if a process is killed during its callback', async () => {
   await simulate(ONE_RUN, async ({ spawn, service }) => {
     const events: string[] = [];
