@@ -6,6 +6,9 @@ import type { Fake, Fakes } from './fakes.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { KilledError, SimProcess } from './process.ts';
 
+/** Matches the source text of a class, including a built-in one such as `Number`. */
+const CLASS_SOURCE = /^class\b|^function [A-Z]\w*\(\) \{ \[native code/;
+
 /**
  * Makes the methods of an object run in `hostProcess`, so that they go on when their caller is killed. Their results reach the
  * caller as messages would: they are delayed while the caller is paused, and dropped if the caller is dead.
@@ -68,7 +71,7 @@ function waitForTurn(owner: SimProcess): Promise<void> {
  */
 function bindCallback(owner: unknown, callback: unknown): unknown {
   if (!(owner instanceof SimProcess) || typeof callback !== 'function') return callback;
-  if ('listener' in callback || /^class\b/.test(Function.prototype.toString.call(callback))) return callback;
+  if ('listener' in callback || CLASS_SOURCE.test(Function.prototype.toString.call(callback))) return callback;
   if (owner.boundCallbacks.has(callback)) return owner.boundCallbacks.get(callback);
   const place = owner.faultPoints?.recordCall() ?? '';
   const isAsync = Reflect.get(callback, Symbol.toStringTag) === 'AsyncFunction';
@@ -93,6 +96,7 @@ function bindCallback(owner: unknown, callback: unknown): unknown {
       void owner.killed.then(() => caller.runSoon(() => reject(new KilledError(`${owner.name} was killed`))));
     });
   };
+  Object.defineProperties(bound, Object.getOwnPropertyDescriptors(callback));
   // An EventEmitter recognizes a wrapper by its property `listener`.
   owner.boundCallbacks.set(callback, Object.assign(bound, { listener: callback }));
   return bound;

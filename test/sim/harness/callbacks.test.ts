@@ -89,6 +89,25 @@ test.each(['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'
   },
 );
 
+const add = (a: number, b: number): number => a + b;
+
+test('a service sees the properties of a callback, and gets built-in classes as they are', async () => {
+  await simulate(ONE_RUN, async ({ spawn, service }) => {
+    const registry = service({
+      describe: (handler: { name: string; length: number; topic: string }) => [
+        handler.name,
+        handler.length,
+        handler.topic,
+      ],
+      isNumeric: (schema: { age: unknown }) => schema.age === Number,
+    });
+    await spawn('anna', () => {
+      expect(registry.describe(Object.assign(add, { topic: 'sums' }))).toEqual(['add', 2, 'sums']);
+      expect(registry.isNumeric({ age: Number })).toBe(true);
+    }).done;
+  });
+});
+
 test('a service sees a rejection if a process is killed during its callback', async () => {
   await simulate(ONE_RUN, async ({ spawn, service }) => {
     const events: string[] = [];
