@@ -80,6 +80,8 @@ export class Waiter {
       const [blocker] = result.responses.flatMap((response) => (response.kind === 'range' ? response.keyValues : []));
       if (!result.succeeded) this.placeRevision = 0;
       else if (blocker === undefined || this.#hasLeft) break;
+      // A key without a lease is not a lock, and may never be deleted. The attempt to acquire it reports that.
+      else if (blocker.key === this.#lockKey && blocker.lease === 0n) break;
       else {
         const range = createSingleKeyRange(blocker.key);
         this.#subscription = store.subscribe({ range, after: result.revision, prevKv: false });

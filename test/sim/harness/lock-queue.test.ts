@@ -89,6 +89,25 @@ test('deleting the queue admits no second holder, and loses no waiter', async ()
   });
 });
 
+test('a waiter fails if an ordinary key has taken the name of the lock, instead of waiting for its deletion', async () => {
+  await simulate(ONE_RUN, async ({ spawn, client }) => {
+    const held = client.lock('job', () => sleep(1000));
+    await sleep(100);
+    let outcome: unknown;
+    const ben = spawn('ben', (context) =>
+      context.client.lock('job', () => undefined).catch((error: unknown) => (outcome = error)),
+    );
+    await sleep(100);
+    ben.freeze();
+    await held;
+    await client.set('job', 'data');
+    ben.thaw();
+    await sleep(1000);
+    expect(outcome).toMatchObject({ code: 'bad_request' });
+    expect(await client.scan('\0')).toEqual([]);
+  });
+});
+
 test.each([
   { ttlMs: 9000, workMs: 500, waitMs: 500 },
   { ttlMs: 3000, workMs: 60_000, waitMs: 1000 },
