@@ -3,6 +3,7 @@
  * damaged data would otherwise reach the disk of the receiving node.
  */
 import { crc32 } from '../storage/checksum.ts';
+import { isBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { type Schema, array, named, natural, struct } from '../lib/codec/schema.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
@@ -29,6 +30,19 @@ const CHECKSUM_TAG = 0x08;
  * its value is known.
  */
 const CHECKSUM_BYTES = 6;
+
+/**
+ * The maximum number of items in all lists of a message, since two bytes can make an object. The largest envelope has fewer than
+ * half as many: it lists the keys of a lease, each of which takes more than 32 bytes of `RANGE_BYTES_MAX`.
+ */
+export const BATCH_ITEMS_MAX = 1_048_576;
+
+/** Counts the items in all lists of a value, at any depth. */
+export function countItems(value: unknown): number {
+  if (typeof value !== 'object' || value === null || isBytes(value)) return 0;
+  const fields: readonly unknown[] = Object.values(value);
+  return fields.reduce((sum: number, field) => sum + countItems(field), Array.isArray(value) ? value.length : 0);
+}
 
 /** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */
 export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
@@ -57,7 +71,7 @@ export function decodeBatch(bytes: Uint8Array): readonly Envelope[] | undefined 
   if (payloadStart > 0) payloadStart += 1;
   const checksum = crc32(bytes, payloadStart);
   try {
-    const decoded = BATCH_CODEC.decode(bytes);
+    const decoded = BATCH_CODEC.decode(bytes, BATCH_ITEMS_MAX);
     return decoded.crc32 === checksum ? decoded.envelopes : undefined;
   } catch (error) {
     if (error instanceof OxideError) return undefined;

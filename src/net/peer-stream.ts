@@ -11,7 +11,7 @@ import type { NodeId } from '../raft/entry.ts';
 import { MessageSplitter, createTrailers, encodeRequestHeaders, OK_TRAILERS, RESPONSE_FIELDS } from './grpc-frames.ts';
 import { Http2Connection } from './http2/connection.ts';
 import { IGNORE_STREAM, type Http2Stream, type StreamListener } from './http2/stream.ts';
-import { decodeBatch, encodeBatch } from './peer-messages.ts';
+import { BATCH_ITEMS_MAX, countItems, decodeBatch, encodeBatch } from './peer-messages.ts';
 import type { Envelope } from './protocol.ts';
 
 /** The limit of bytes queued for a slow peer. Further messages are dropped, and Raft resends what it needs. */
@@ -103,13 +103,15 @@ export class PeerCall {
     const stream = this.#stream;
     if (stream === undefined || stream.isClosed || this.#http2.unsentBytes > QUEUE_BYTES_MAX) return 0;
     const message = encodeBatch(envelopes);
-    if (message.length <= (this.#hasSentHello ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
+    // Each item takes at least two bytes, so the items of a short message need not be counted.
+    const hasFewItems = message.length <= 2 * BATCH_ITEMS_MAX || countItems(envelopes) <= BATCH_ITEMS_MAX;
+    if (hasFewItems && message.length <= (this.#hasSentHello ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
       this.#hasSentHello ||= envelopes.some(isHello);
       stream.write(message);
       this.#http2.flush();
       return message.length;
     }
-    // A burst of large requests can exceed what the peer accepts in one message, so the list is split.
+    // A burst of large requests or replies can exceed what the peer accepts in one message, so the list is split.
     const half = Math.ceil(envelopes.length / 2);
     if (half === envelopes.length) return 0;
     return this.send(envelopes.slice(0, half)) + this.send(envelopes.slice(half));

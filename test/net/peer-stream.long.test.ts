@@ -4,6 +4,7 @@
  */
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
+import { at } from '../../src/lib/assert.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { Flag, FrameType } from '../../src/net/http2/frames.ts';
@@ -11,7 +12,10 @@ import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
 import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
 import { PeerCall } from '../../src/net/peer-stream.ts';
-import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
+import { BATCH_ITEMS_MAX, countItems, decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
+import type { Envelope } from '../../src/net/protocol.ts';
+import { LEASES_MAX, RANGE_BYTES_MAX, type QueryResult } from '../../src/kv/operation.ts';
+import { KEY_VALUE_OVERHEAD_BYTES } from '../../src/kv/range.ts';
 import { generateValue } from '../support/any-value.ts';
 import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -96,6 +100,69 @@ describe('PeerCall', () => {
     // Each round sends three batches. The fuzzing is useful only if some are accepted and some are rejected.
     expect(acceptedCount).toBeGreaterThan(rounds / 2);
     expect(acceptedCount).toBeLessThan(2.5 * rounds);
+  });
+});
+
+const createReply = (id: number, result: QueryResult): Envelope => ({
+  kind: 'forwardReply',
+  id,
+  reply: { kind: 'read', index: 1, result, confirmedBy: 'none' },
+});
+const createLeaseReply = (id: number, keyCount: number): Envelope => {
+  const lease = { grantedTtlSeconds: 1, remainingMs: 1, keys: Array<string>(keyCount).fill('k') };
+  return createReply(id, { kind: 'leaseTimeToLive', revision: 1, id: 1n, lease });
+};
+const decodeAgain = (envelopes: readonly Envelope[]): readonly Envelope[] | undefined =>
+  decodeBatch(encodeBatch(envelopes).subarray(PREFIX_BYTES));
+
+/** Creates a batch that exceeds the limit by `extraCount` items. */
+const createBatch = (extraCount: number): readonly Envelope[] =>
+  [0, extraCount].map((count) => createLeaseReply(1, BATCH_ITEMS_MAX / 2 - 1 + count));
+
+describe('the limit on the items of a batch', () => {
+  test('is exact, and covers all lists together', () => {
+    expect(countItems(createBatch(0))).toBe(BATCH_ITEMS_MAX);
+    expect(decodeAgain(createBatch(0))?.length).toBe(2);
+    expect(decodeAgain(createBatch(1))?.length).toBeUndefined();
+  });
+
+  test('lets a burst of the largest replies through', async () => {
+    const keyValue = { key: 'k', value: new Uint8Array(0), createRevision: 1, modRevision: 1, version: 1, lease: 0n };
+    const keyValues = Array.from({ length: RANGE_BYTES_MAX / KEY_VALUE_OVERHEAD_BYTES }, () => keyValue);
+    const burst = [
+      // Each key of a lease counts as its length plus 32 bytes.
+      createLeaseReply(1, RANGE_BYTES_MAX / 32),
+      createLeaseReply(2, RANGE_BYTES_MAX / 32),
+      createReply(3, { kind: 'range', revision: 1, keyValues, more: false, count: keyValues.length }),
+      createReply(4, { kind: 'leases', revision: 1, ids: Array<bigint>(LEASES_MAX).fill(1n) }),
+    ];
+    const sockets = [1, 0].map(
+      (other): Duplex =>
+        new Duplex({
+          read: () => undefined,
+          write(chunk: Uint8Array, _encoding, done) {
+            const copy = Buffer.from(chunk);
+            setImmediate(() => sockets[other]?.push(copy));
+            done();
+          },
+        }),
+    );
+    const received: Envelope[] = [];
+    const createCall = (index: number, role: 'server' | 'client'): PeerCall =>
+      new PeerCall(Object.assign(at(sockets, index), { bytesRead: 1 }), role, {
+        onHandshake: () => true,
+        onReceive: (envelopes) => void received.push(...envelopes),
+      });
+    createCall(0, 'server');
+    const client = createCall(1, 'client');
+    client.sendHandshake(OWN_HANDSHAKE);
+    const random = new Random('hello');
+    const samples = Array.from({ length: 200 }, () => generateValue(envelope, random));
+    client.send(samples.filter(({ kind }) => kind === 'hello').slice(0, 1));
+    client.send(burst);
+    await expect.poll(() => received.length === 5 || at(sockets, 0).destroyed, { timeout: 120_000 }).toBe(true);
+    expect(received.slice(1).map(countItems)).toEqual(burst.map(countItems));
+    for (const socket of sockets) socket.destroy();
   });
 });
 
