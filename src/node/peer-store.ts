@@ -2,7 +2,7 @@
  * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
  * each member, it also records the id of the member's data directory at first contact, and the member's newest boot id.
  *
- *   {"format":5,"initialMembers":[1,2,3],"peers":[
+ *   {"format":6,"initialMembers":[1,2,3],"peers":[
  *     {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
  */
 import type { BootId } from '../net/protocol.ts';

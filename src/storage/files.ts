@@ -166,18 +166,13 @@ export function describeNewerFormat(foundFormat: number, supportedFormat: number
   return `it has format ${foundFormat}, but this program supports only formats up to ${supportedFormat}; upgrade oxide-kv`;
 }
 
-function describeOlderFormat(foundFormat: number, supportedFormat: number): string {
-  return (
-    `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}. The data are unchanged. ` +
-    'To carry them over, start the cluster with the older build and run "oxide-kv snapshot save backup.db". ' +
-    'Then run "oxide-kv snapshot restore backup.db --data NEW-DIR" with this one, with --nodes and --engine as in the old cluster'
-  );
-}
-
 /** An older or newer build wrote the data directory. This is not damage, so nothing in it may be repaired or discarded. */
 export class OtherFormatError extends StorageError {
   constructor(path: string, foundFormat: number, supportedFormat: number) {
-    const describe = foundFormat > supportedFormat ? describeNewerFormat : describeOlderFormat;
-    super(`Cannot read "${path}": ${describe(foundFormat, supportedFormat)}`);
+    const reason =
+      foundFormat > supportedFormat
+        ? describeNewerFormat(foundFormat, supportedFormat)
+        : `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}; choose another directory`;
+    super(`Cannot read "${path}": ${reason}`);
   }
 }

@@ -1,9 +1,9 @@
 /**
  * The text encoding of versions in a checkpoint: one JSON object per line, readable with any tool.
  *
- *   {"key":"color","value":"green","revision":9,"sub":0,"created":4,"version":3}
- *   {"key":"color","value":"blue","revision":4,"sub":1,"created":4,"version":1,"lease":"-17"}
- *   {"key":"size","deleted":true,"revision":7,"sub":0}
+ *   {"key":"color","value":"green","revision":9,"subRevision":0,"createRevision":4,"version":3}
+ *   {"key":"color","value":"blue","revision":4,"subRevision":1,"createRevision":4,"version":1,"lease":"-17"}
+ *   {"key":"size","deleted":true,"revision":7,"subRevision":0}
  *
  * Keys and values that are not UTF-8 are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
  * to 2^53. Each version has exactly one valid encoding.
@@ -15,19 +15,19 @@ import { type Version, compareVersions } from './version-engine.ts';
 
 /** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
 const PLAIN_LINE_PATTERN =
-  /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"sub":(?:0|[1-9]\d{0,14}),"created":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
+  /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"subRevision":(?:0|[1-9]\d{0,14}),"createRevision":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
 /** Matches text that JSON does not escape. */
 const PLAIN_TEXT_PATTERN = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): string {
-  if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub: subRevision });
+  if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, subRevision });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const textFields =
     PLAIN_TEXT_PATTERN.test(key) && PLAIN_TEXT_PATTERN.test(value)
       ? `"key":"${key}","value":"${value}"`
       : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
-  const numberFields = `"revision":${revision},"sub":${subRevision},"created":${createRevision},"version":${version}`;
+  const numberFields = `"revision":${revision},"subRevision":${subRevision},"createRevision":${createRevision},"version":${version}`;
   return `{${textFields},${numberFields}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
 }
 
@@ -68,7 +68,7 @@ export function parseVersion(line: string, lineNumber: number): Version {
   const isPlain = PLAIN_LINE_PATTERN.test(line);
   const decode = isPlain ? String : decodeJsonBytes;
   const key = decode(fields['key']);
-  const { revision, sub: subRevision, created: createRevision = 0, version = 0, lease = '0' } = fields;
+  const { revision, subRevision, createRevision = 0, version = 0, lease = '0' } = fields;
   const value = version === 0 ? '' : decode(fields['value']);
   const hasValidTypes =
     isNatural(revision) &&

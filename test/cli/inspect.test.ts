@@ -37,7 +37,7 @@ describe('oxide-kv inspect', () => {
       out: [
         `Data directory ${path}`,
         '  owner       node 1 of cluster "test", directory id directory1',
-        '  format      5, engine memory',
+        '  format      6, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
@@ -46,7 +46,7 @@ describe('oxide-kv inspect', () => {
         '      7 entries, 1 to 6, terms 1 to 2',
         '    wal/000002.wal  245 B, 2 records',
         '      4 entries, 7 to 10, term 2',
-        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 468 B, format 3',
+        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 4',
         '  Valid: 5 files, 1.4 KiB, every byte read',
         '',
       ].join('\n'),
@@ -153,7 +153,7 @@ describe('oxide-kv inspect', () => {
 
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
   // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot apply.
-  const path = join(copyFixture('format-5-lsm'), 'node-1');
+  const path = join(copyFixture('format-6-lsm'), 'node-1');
   expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 0,
     out: '{"key":"log/color","value":"blue"}\n',

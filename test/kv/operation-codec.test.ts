@@ -168,7 +168,7 @@ describe('the codecs of operations, queries and results', () => {
       revision: 1,
       compactedRevision: 2,
     } as const;
-    expect(toHex(OPERATION_RESULT.encode(rejection))).toBe(`4f${i64(1)}${i64(2)}0c`);
+    expect(toHex(OPERATION_RESULT.encode(rejection))).toBe(`4f${i64(1)}${i64(2)}0b`);
   });
 
   it('keep the stored encoding of the operations on leases and history, and of their results', () => {
@@ -178,7 +178,6 @@ describe('the codecs of operations, queries and results', () => {
       [{ kind: 'leaseKeepAlive', id: 1n }, `16${i64(1)}`],
       [{ kind: 'leaseRevoke', id: 1n, leaderAppliedIndex: 2 }, `1701${i64(1)}02`],
       [{ kind: 'leaseClock', clockMs: 1, leaderAppliedIndex: 2 }, '190102'],
-      [{ kind: 'compactAtZero' }, '1a'],
       [{ kind: 'evictSessions', bytesMax: 1 }, '1b01'],
     ];
     for (const [operation, hex] of storedOperations) expect(toHex(OPERATION.encode(operation))).toBe(hex);
@@ -189,7 +188,6 @@ describe('the codecs of operations, queries and results', () => {
       [{ kind: 'leaseKeepAlive', revision: 1, id: 2n, ttlSeconds: 3 }, `36${i64(1)}${i64(2)}${i64(3)}`],
       [{ kind: 'leaseRevoke', revision: 1, id: 2n }, `37${i64(1)}${i64(2)}`],
       [{ kind: 'leaseClock', revision: 1 }, `39${i64(1)}`],
-      [{ kind: 'compactAtZero', revision: 1 }, `3a${i64(1)}`],
     ];
     for (const [result, hex] of storedResults) expect(toHex(OPERATION_RESULT.encode(result))).toBe(hex);
   });

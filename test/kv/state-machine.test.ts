@@ -147,14 +147,13 @@ describe('StateMachine', () => {
     expect(hashes.size).toBe(histories.length);
   });
 
-  it('accepts a `compactAtZero` operation only once, even across a restore, but accepts a `compact` at revision 0 repeatedly', () => {
+  it('accepts a compaction at revision 0 only once, even across a restore, as etcd does', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
-    for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
-    expect(apply(machine, { kind: 'compactAtZero' }).kind).toBe('compactAtZero');
+    expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
     const copy = restoreCopy(machine, engine);
     for (const each of [machine, copy])
-      expect(apply(each, { kind: 'compactAtZero' })).toMatchObject({ reason: 'compacted' });
+      expect(apply(each, { kind: 'compact', revision: 0 })).toMatchObject({ reason: 'compacted' });
     expect(apply(copy, { kind: 'compact', revision: 1 }).kind).toBe('compact');
   });
 

@@ -7,6 +7,7 @@ import { existsSync } from 'node:fs';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { assert } from '../../src/lib/assert.ts';
 import { JSON_FILE_FORMAT } from '../../src/storage/checksummed-json.ts';
+import { runInProcess } from '../cli/fake-context.ts';
 import { callEtcd, sendJsonLine } from './port-requests.ts';
 
 const DAY_SECONDS = 86_400;
@@ -45,6 +46,10 @@ async function writeCluster(dataDir: string, engine: 'memory' | 'lsm'): Promise<
     }
   }
   for (const { id } of cluster.nodes) await cluster.client({ node: id }).get('log/color');
+  if (engine === 'lsm') return;
+  const backup = dataDir.replace(/memory$/, 'backup.db');
+  const { code, err } = await runInProcess(['snapshot', 'save', backup, '--endpoint', endpoint]);
+  assert(code === 0, err);
 }
 
 for (const engine of ['memory', 'lsm'] as const) {

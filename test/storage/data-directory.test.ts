@@ -47,7 +47,7 @@ describe('DataDirectory', () => {
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
-      '{"format":5,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"6d6510a8"}\n',
+      '{"format":6,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"ae40f2fb"}\n',
     );
   });
 
@@ -111,10 +111,10 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      ['{"format":6,"anything":true}', StorageError, /has format 6, but this program supports only formats up to 5/],
-      ['{"format":5,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
+      ['{"format":7,"anything":true}', StorageError, /has format 7, but this program supports only formats up to 6/],
+      ['{"format":6,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
-      ['{"format":5,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
+      ['{"format":6,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [

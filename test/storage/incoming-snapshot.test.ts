@@ -80,12 +80,12 @@ describe('IncomingSnapshot', () => {
   });
 
   test('reports a newer format as `newerFormat`, not as damage', () => {
-    const bytes = buildSnapshotBytes({ ...POSITION, format: 4 }, []);
+    const bytes = buildSnapshotBytes({ ...POSITION, format: 5 }, []);
     const incoming = openIncoming(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
       kind: 'newerFormat',
-      reason: 'it has format 4, but this program supports only formats up to 3; upgrade oxide-kv',
+      reason: 'it has format 5, but this program supports only formats up to 4; upgrade oxide-kv',
     });
   });
 

@@ -27,7 +27,7 @@ function createDisk(index: number, lines: readonly string[], header: object = {}
 }
 
 function formatLine(key: string, revision: number): string {
-  return JSON.stringify({ key, value: '', revision, sub: 0, created: 1, version: 1 });
+  return JSON.stringify({ key, value: '', revision, subRevision: 0, createRevision: 1, version: 1 });
 }
 
 describe('MemoryStore', () => {
@@ -48,12 +48,12 @@ describe('MemoryStore', () => {
         .split('\n')
         .slice(0, -2),
     ).toEqual([
-      '{"format":3,"stateLines":1,"index":3,"term":1,"config":[1]}',
+      '{"format":4,"stateLines":1,"index":3,"term":1,"config":[1]}',
       '{"sessions":0}',
-      '{"key":"color","value":"green \\"é\\"","revision":2,"sub":0,"created":1,"version":2}',
-      '{"key":"color","value":"blue","revision":1,"sub":0,"created":1,"version":1,"lease":"-17"}',
-      '{"key":"size","deleted":true,"revision":2,"sub":1}',
-      '{"key":{"base64":"/w=="},"value":{"base64":"/g=="},"revision":1,"sub":1,"created":1,"version":1}',
+      '{"key":"color","value":"green \\"é\\"","revision":2,"subRevision":0,"createRevision":1,"version":2}',
+      '{"key":"color","value":"blue","revision":1,"subRevision":0,"createRevision":1,"version":1,"lease":"-17"}',
+      '{"key":"size","deleted":true,"revision":2,"subRevision":1}',
+      '{"key":{"base64":"/w=="},"value":{"base64":"/g=="},"revision":1,"subRevision":1,"createRevision":1,"version":1}',
     ]);
   });
 

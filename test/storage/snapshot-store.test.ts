@@ -78,7 +78,7 @@ describe('SnapshotStore', () => {
     });
     const text = Buffer.from(crashedFs.peekFile(getSnapshotPath(12))).toString();
     expect(text).toMatch(
-      /^\{"format":3,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
+      /^\{"format":4,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
   });
 
@@ -309,10 +309,10 @@ describe('SnapshotStore', () => {
   test('explains why it rejects a snapshot with a newer format', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 4, more: true }, ['a']));
+    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 5, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
-      /^Cannot open snapshot ".*9.jsonl": it has format 4, but this program supports only formats up to 3; upgrade oxide-kv$/,
+      /^Cannot open snapshot ".*9.jsonl": it has format 5, but this program supports only formats up to 4; upgrade oxide-kv$/,
     );
   });
 

@@ -50,9 +50,9 @@ describe('formatVersion() and parseVersion()', () => {
   });
 
   test('accept only the canonical form', () => {
-    const line = '{"key":"a","value":"x","revision":5,"sub":2,"created":3,"version":2,"lease":"7"}';
+    const line = '{"key":"a","value":"x","revision":5,"subRevision":2,"createRevision":3,"version":2,"lease":"7"}';
     expect(formatVersion({ ...VERSION, lease: 7n })).toBe(line);
-    const tombstoneLine = '{"key":"a","deleted":true,"revision":5,"sub":2}';
+    const tombstoneLine = '{"key":"a","deleted":true,"revision":5,"subRevision":2}';
     expect(formatVersion(TOMBSTONE)).toBe(tombstoneLine);
     const invalidLines = [
       '',
@@ -83,13 +83,13 @@ describe('formatVersion() and parseVersion()', () => {
       line.replace('"7"', '"07"'),
       line.replace('"7"', '""'),
       line.replace('"7"', '"9223372036854775808"'),
-      line.replace('"sub":2,', ''),
-      line.replace('"sub":2,', '"sub":2,"sub":2,'),
+      line.replace('"subRevision":2,', ''),
+      line.replace('"subRevision":2,', '"subRevision":2,"subRevision":2,'),
       line.replace('}', ',"more":1}'),
       tombstoneLine.replace('true', 'false'),
       tombstoneLine.replace('"deleted":true,', ''),
       tombstoneLine.replace('}', ',"lease":"7"}'),
-      tombstoneLine.replace('}', ',"created":0}'),
+      tombstoneLine.replace('}', ',"createRevision":0}'),
     ];
     const withoutLease = invalidLines
       .map((text) => text.replace(',"lease":"7"', ''))

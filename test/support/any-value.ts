@@ -86,7 +86,7 @@ const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
   enumeration:
     ({ names }) =>
     (random) =>
-      random.pick(names.filter((name) => name !== undefined)),
+      random.pick(names),
   array:
     ({ item }) =>
     (random, depth) =>

@@ -124,13 +124,12 @@ export class KvModel {
         this.#checkPlan(steps);
         return this.#runPlan(steps);
       }
-      case 'compactAtZero':
-        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new RejectionError('compacted');
-        this.#isCompactedAtZero = true;
-        break;
       case 'compact':
         if (operation.revision > this.revision) throw new RejectionError('futureRevision');
-        if (operation.revision === 0 && this.compactedRevision === 0) break;
+        if (operation.revision === 0 && this.compactedRevision === 0 && !this.#isCompactedAtZero) {
+          this.#isCompactedAtZero = true;
+          break;
+        }
         if (operation.revision <= this.compactedRevision) throw new RejectionError('compacted');
         this.compactedRevision = operation.revision;
         break;

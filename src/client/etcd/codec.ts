@@ -105,7 +105,6 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
         createWriteResponse({ kind: 'leaseRevoke', revision: getRevision(header), id: operation.id }),
       );
     case 'compact':
-    case 'compactAtZero':
     case 'leaseKeepAlive':
     case 'leaseClock':
     case 'evictSessions':

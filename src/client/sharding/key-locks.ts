@@ -45,27 +45,22 @@ export interface TransactionId {
   readonly home: number;
 }
 
-/**
- * Validates the JSON header in the first line of a lock. The field names are stored on the shards, so they must not change. In
- * {@link Lock}, `does` is called `action`, and `isTimed` is called `hasTtl`.
- */
+/** Validates the JSON header in the first line of a lock. The field names are stored on the shards, so they must not change. */
 const validateLockHeader = expectFields({
   coordinator: expectText(),
   number: expectNatural(1),
   home: expectNatural(),
-  does: expectEnum('read', 'put', 'update', 'delete'),
+  /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
+  action: expectEnum('read', 'put', 'update', 'delete'),
   /** The key's revision when the transaction read it. It is absent if the key was not read. */
   revision: allowMissing(expectNatural()),
-  isTimed: allowMissing(expectBoolean),
+  /** Whether the new value has a time to live. If so, the key has a lease holder. */
+  hasTtl: allowMissing(expectBoolean),
 });
 
 type LockHeader = ReturnType<typeof validateLockHeader>;
 
-export interface Lock extends Omit<LockHeader, 'does' | 'isTimed'> {
-  /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
-  readonly action: LockHeader['does'];
-  /** Whether the new value has a time to live. If so, the key has a lease holder. */
-  readonly hasTtl: boolean;
+export interface Lock extends LockHeader {
   readonly shard: number;
   readonly key: string;
   readonly value: string;
@@ -98,25 +93,15 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
   const put = writes.get(key);
   const action = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
   const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
-  const header = JSON.stringify({
-    coordinator,
-    number,
-    home,
-    does: action,
-    revision: reads.get(key),
-    isTimed: hasTtl,
-  });
+  const header = JSON.stringify({ coordinator, number, home, action, revision: reads.get(key), hasTtl });
   return createPut(LOCK_PREFIX + key, `${header}\n${put?.value ?? ''}`);
 }
 
 export function parseLock(shard: number, key: string, value: string, lockRevision: number): Lock {
   const headerEnd = value.indexOf('\n');
-  const { does, isTimed, ...otherFields } =
-    tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd)))) ?? throwUnreadableKey({ key });
+  const header = tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd))));
   return {
-    ...otherFields,
-    action: does,
-    hasTtl: isTimed === true,
+    ...(header ?? throwUnreadableKey({ key })),
     shard,
     key: key.slice(LOCK_PREFIX.length),
     value: value.slice(headerEnd + 1),

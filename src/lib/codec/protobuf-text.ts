@@ -38,8 +38,7 @@ const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
   literalTrue: declareScalar('bool'),
   enumeration({ names }) {
     return (name, { declarations }) => {
-      const values = names.map((value, number) => `${name}_${value ?? `unused${number}`}`);
-      const lines = values.map((value, number) => `${toSnakeCase(value).toUpperCase()} = ${number};`);
+      const lines = names.map((value, number) => `${toSnakeCase(`${name}_${value}`).toUpperCase()} = ${number};`);
       declarations.push(formatBlock(`enum ${toPascalCase(name)}`, lines));
       return toPascalCase(name);
     };

@@ -17,7 +17,7 @@ interface Kinds {
   readonly flag: object;
   readonly bit: object;
   readonly literalTrue: object;
-  readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
+  readonly enumeration: { readonly names: readonly string[]; readonly isOpen: boolean };
   readonly array: { readonly item: SchemaNode; readonly max: number };
   /**
    * If the struct is a variant of a union, `variant` is the `kind` of its values. `name` is the name of its Protobuf message (see

@@ -98,8 +98,8 @@ export const packedBool: Schema<boolean> = { kind: 'bit', defaultValue: false };
 /** A field that is either `true` or absent. Use it with {@link optional}. */
 export const literalTrue: Schema<true> = { kind: 'literalTrue' };
 
-/** One of the given names. Pass undefined to reserve the number of a name that was removed. */
-export function enumeration<const T extends string>(...names: readonly (T | undefined)[]): Schema<T> {
+/** One of the given names. */
+export function enumeration<const T extends string>(...names: readonly T[]): Schema<T> {
   return { kind: 'enumeration', names, isOpen: false, defaultValue: names[0] };
 }
 

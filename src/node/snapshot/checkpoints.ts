@@ -32,7 +32,7 @@ const VERSIONS_PER_ENTRY = 4;
 const SMALL_STORE_VERSIONS_MAX = 30_000;
 
 /** The memory engine writes checkpoints as text, with an overhead for each version, and keys and values in base64. */
-const LINE_OVERHEAD_BYTES = 96;
+const LINE_OVERHEAD_BYTES = 112;
 const BASE64_FACTOR = 4 / 3;
 
 export class Checkpoints {

@@ -42,7 +42,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       const report = inspectDirectory(makeReadOnly(fs), verify);
       expect(report).toMatchObject({
         path: DIRECTORY,
-        format: 5,
+        format: 6,
         identity: { cluster: 'test', nodeId: 1, dataDirectoryId: 'directory1' },
         engine: kind,
         initialMembers: [1, 2, 3],
@@ -146,7 +146,7 @@ describe('inspect()', () => {
 
   test('counts the versions in a snapshot', () => {
     const { snapshots } = inspectDirectory(createDataDirectory('memory'), false);
-    expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 3, verified: false }]);
+    expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 4, verified: false }]);
   });
 
   test('distinguishes a torn tail from damage', () => {

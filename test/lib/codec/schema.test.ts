@@ -168,7 +168,7 @@ describe('the binary, Protobuf and JSON codecs', () => {
     latin1,
     flag: bool,
     bits: struct({ bit: packedBool }),
-    name: enumeration('a', undefined, 'b'),
+    name: enumeration('a', 'b'),
     optional: optional(array(bool)),
     orUndefined: orUndefined(text(3)),
     lists: array(array(array(enumeration('x', 'y')))),
