@@ -1,18 +1,24 @@
 /**
- * `npm run tool -- fixtures` writes a small cluster directory for each engine to test/fixtures/data, under the number of the
+ * `npm run tool -- fixtures` writes small cluster directories for each engine to test/fixtures/data, under the number of the
  * current format. test/fixtures/formats.long.test.ts checks the contents. A directory that exists is kept, because the fixtures of
  * a released format must never change.
  */
-import { existsSync } from 'node:fs';
+import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { assert } from '../../src/lib/assert.ts';
+import { assert, at, defined } from '../../src/lib/assert.ts';
 import { JSON_FILE_FORMAT } from '../../src/storage/checksummed-json.ts';
+import { writeCorruptionAlarm } from '../../src/node/corruption-alarm.ts';
+import { recordDamage } from '../../src/node/state-loss.ts';
+import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { openStore } from '../../src/storage/open-store.ts';
+import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { runInProcess } from '../cli/fake-context.ts';
 import { callEtcd, sendJsonLine } from './port-requests.ts';
 
 const DAY_SECONDS = 86_400;
+const fs = new NodeFileSystem();
 
-async function writeCluster(dataDir: string, engine: 'memory' | 'lsm'): Promise<void> {
+async function writeCluster(dataDir: string, engine: EngineKind): Promise<void> {
   await using cluster = await Cluster.start({ dataDir, engine, nodes: 2, clientPorts: true });
   const { client: endpoint } = await cluster.leader();
   const send = async (request: unknown): Promise<Readonly<Record<string, unknown>>> => {
@@ -52,9 +58,47 @@ async function writeCluster(dataDir: string, engine: 'memory' | 'lsm'): Promise<
   assert(code === 0, err);
 }
 
+/** Continues the healthy cluster. Node 2 has been repaired. Node 3 has found damage while it received a snapshot. */
+async function writeDamagedCluster(dataDir: string, engine: EngineKind): Promise<void> {
+  cpSync(dataDir.replace(/-damaged$/, ''), dataDir, { recursive: true });
+  recordDamage(fs, `${dataDir}/node-2`, 'the damage of node 2');
+  {
+    await using cluster = await Cluster.start({ dataDir });
+    for (const { id } of cluster.nodes) await cluster.client({ node: id }).get('log/color');
+    await at(cluster.nodes, 0).compact();
+  }
+  const sender = openStore({ fs, directory: `${dataDir}/node-1`, choice: { kind: engine } });
+  const receiver = openStore({ fs, directory: `${dataDir}/node-3`, choice: { kind: engine } });
+  const source = sender.openSource();
+  while (!source.verifyNext());
+  const { index, term } = defined(sender.newestCheckpoint, 'checkpoint').meta;
+  const incoming = receiver.receive({ index, term, totalBytes: source.totalBytes, crc32: source.crc32 });
+  // The last byte never arrives.
+  for (let offset = 0; offset < source.totalBytes - 1; offset = incoming.receivedBytes)
+    incoming.write(offset, source.read(offset).subarray(0, source.totalBytes - 1 - offset));
+  for (const each of [incoming, source, sender, receiver]) each.close();
+  recordDamage(fs, `${dataDir}/node-3`, 'the damage of node 3');
+}
+
+/** Writes a cluster of one node, which has raised the alarm and was then killed while it replaced a file. */
+async function writeSingleNode(dataDir: string, engine: EngineKind): Promise<void> {
+  {
+    await using cluster = await Cluster.start({ dataDir, engine, nodes: 1 });
+    await cluster.client().set('color', 'blue');
+  }
+  writeCorruptionAlarm(fs, `${dataDir}/node-1`, 'the alarm of node 1');
+  writeFileSync(`${dataDir}/node-1/peers.json.tmp`, '{"format":');
+  // Git cannot store a socket, so this is the lock of a disk that does not support sockets.
+  writeFileSync(`${dataDir}/node-1/LOCK.4321.file.0123abcd.example`, '');
+}
+
+const WRITERS = { '': writeCluster, '-damaged': writeDamagedCluster, '-single': writeSingleNode };
+
 for (const engine of ['memory', 'lsm'] as const) {
-  const dataDir = `test/fixtures/data/format-${JSON_FILE_FORMAT}-${engine}`;
-  const isKept = existsSync(dataDir);
-  if (!isKept) await writeCluster(dataDir, engine);
-  process.stdout.write(isKept ? `Kept ${dataDir}; delete it to write it again\n` : `Wrote ${dataDir}\n`);
+  for (const [suffix, write] of Object.entries(WRITERS)) {
+    const dataDir = `test/fixtures/data/format-${JSON_FILE_FORMAT}-${engine}${suffix}`;
+    const isKept = existsSync(dataDir);
+    if (!isKept) await write(dataDir, engine);
+    process.stdout.write(isKept ? `Kept ${dataDir}; delete it to write it again\n` : `Wrote ${dataDir}\n`);
+  }
 }
