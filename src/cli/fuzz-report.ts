@@ -1,4 +1,5 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
+import { formatCount } from '../lib/units.ts';
 import { LOSS_PATH, OUTAGE_PATH } from '../sim/fuzz/outage.ts';
 import type { ProfileName } from '../sim/fuzz/report.ts';
 import type { SeedRange } from '../sim/fuzz/seeds.ts';
@@ -41,29 +42,26 @@ export function describeTotals(
   const speedup = Math.round(totals.simulatedMs / 1000 / seconds / threadCount);
   const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
   const lines = [
-    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} simulated hours, ${speedup} × real time on each of ${threadCount} threads`,
+    `${profile}: ${formatCount(totals.seeds, 'seed')} in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} simulated hours, ${speedup} × real time on ${threadCount === 1 ? '1 thread' : `each of ${threadCount} threads`}`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
     `  faults      ${formatCounts([...totals.faults].toSorted(([a], [b]) => (a < b ? -1 : 1)))}`,
     `  rare paths  ${totals.paths.size} reached; least often: ${formatRarest(totals.paths)}`,
-    `  paused      ${totals.pausedReadCount} reads continued after their share of a turn was used up`,
-    `  run twice   ${totals.rerunSeedCount} seeds, compared event by event`,
-    `  vacuous     ${totals.vacuous} seeds (${vacuousPercent} %) made too little progress to test anything`,
+    `  paused      ${formatCount(totals.pausedReadCount, 'read')} continued in a later turn`,
+    `  run twice   ${formatCount(totals.rerunSeedCount, 'seed')}, compared event by event`,
+    `  vacuous     ${formatCount(totals.vacuous, 'seed')} (${vacuousPercent} %) made too little progress to test anything`,
   ];
   const prefixes = { 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH, adversity: ADVERSITY_PATH };
   for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
-    for (const [path, count] of paths) lines.push(`  ${label}   ${count} seeds: ${path.slice(prefix.length)}`);
+    for (const [path, count] of paths)
+      lines.push(`  ${label}   ${formatCount(count, 'seed')}: ${path.slice(prefix.length)}`);
   }
-  if (totals.failures.length === 0) lines.push('  every invariant held');
-  else
-    lines.push(
-      `  ${totals.failures.length} seeds found a violation: ${totals.failures
-        .map(({ seed }) => seed)
-        .slice(0, LISTED_SEEDS_MAX)
-        .join(' ')}`,
-    );
+  const failedSeeds = totals.failures.slice(0, LISTED_SEEDS_MAX).map(({ seed }) => seed);
+  if (failedSeeds.length > 0)
+    lines.push(`  ${formatCount(totals.failures.length, 'seed')} found a violation: ${failedSeeds.join(' ')}`);
+  else if (totals.vacuous < totals.seeds) lines.push('  every invariant held');
   return lines;
 }
 
@@ -83,8 +81,10 @@ export function describeFailure(
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
   const shrinkText =
-    shrinkResult === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrinkResult.runCount} runs`;
-  lines.push(`Script (${script.length} faults${shrinkText}):`);
+    shrinkResult === undefined
+      ? ''
+      : `, shrunk from ${failure.script.length} in ${formatCount(shrinkResult.runCount, 'run')}`;
+  lines.push(`Script (${formatCount(script.length, 'fault')}${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [
     `--profile ${fuzzRun.profile}`,

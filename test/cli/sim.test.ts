@@ -3,6 +3,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { describeTotals } from '../../src/cli/fuzz-report.ts';
+import { LOSS_PATH } from '../../src/sim/fuzz/outage.ts';
+import { EMPTY_TOTALS } from '../../src/sim/fuzz/totals.ts';
 import { runSim } from './sim-fixture.ts';
 
 describe('sim', () => {
@@ -46,6 +49,21 @@ describe('sim', () => {
     expect(replayed.code).toBe(1);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   }, 120_000);
+
+  test('counts one of a thing in the singular, and claims no success if every seed was vacuous', () => {
+    const ones = {
+      seeds: 1,
+      vacuous: 1,
+      rerunSeedCount: 1,
+      pausedReadCount: 1,
+      paths: new Map([[`${LOSS_PATH}x`, 1]]),
+    };
+    const describeRun = (seeds: number): string =>
+      describeTotals('core', { ...EMPTY_TOTALS, ...ones, seeds }, 1, 1).join('\n');
+    expect(describeRun(1)).toContain('core: 1 seed in');
+    expect(describeRun(1)).not.toMatch(/\b1 [a-z]+s\b|every invariant held/);
+    expect(describeRun(2)).toMatch(/^core: 2 seeds in[^]*every invariant held/);
+  });
 
   test('--broken list prints the bugs that can be injected', async () => {
     const { out } = await runSim('--broken', 'list');

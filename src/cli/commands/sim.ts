@@ -1,6 +1,7 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
 import { availableParallelism, cpus, platform } from 'node:os';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { formatCount } from '../../lib/units.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { openPool } from '../../cluster/thread-pool.ts';
@@ -34,13 +35,13 @@ const SEEDS_PER_BATCH = {
   steady: 5,
 } as const;
 
-/** Exits with 0 if all invariants held, and with 1 if a violation was found. */
+/** Exits with 0 if all invariants held, and with 1 if a violation was found or no seed tested anything. */
 export const command: CliCommand = {
   name: 'sim',
   positionals: [],
   description: [
     'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness; steady runs nodes with the defaults of "oxide-kv node" on slow disks and under load, without failures, and checks that they keep their leader, their locks and their speed. A violation is reported with its seed, and with the shortest script that reproduces it.',
+    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness; steady runs nodes with the defaults of "oxide-kv node" on slow disks and under load, without failures, and checks that they keep their leader, their locks and their speed. A violation is reported with its seed, and with the shortest script that reproduces it. The exit code is 1 after a violation, or if no seed made enough progress to test anything.',
   ],
   options: {
     '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',
@@ -123,13 +124,12 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
     const { ok, failed, unknown } = report.operations;
     const speedup = Math.round(report.simulatedMs / 1000 / seconds);
     out.line(
-      `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${report.events} events, ${ok} operations ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
+      `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
     );
     if (failure !== undefined)
       for (const line of describeFailure({ seed, failure }, undefined, fuzzRun)) out.line(line);
-    else if (report.isVacuous) out.line('This run made too little progress to test anything.');
   }
-  return failure === undefined ? EXIT.ok : EXIT.failed;
+  return failure === undefined ? checkProgress(report.isVacuous ? 0 : 1, context) : EXIT.failed;
 }
 
 async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Promise<number> {
@@ -157,7 +157,14 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
     if (isStopped) err.line('Stopped before all seeds were run');
   }
   if (isStopped) return EXIT.interrupted;
-  return totals.failures.length === 0 ? EXIT.ok : EXIT.failed;
+  return totals.failures.length === 0 ? checkProgress(totals.seeds - totals.vacuous, context) : EXIT.failed;
+}
+
+/** Returns the exit code of a run without violations, which passes only if at least one seed has tested something. */
+function checkProgress(testedSeedCount: number, { err }: Context): number {
+  if (testedSeedCount > 0) return EXIT.ok;
+  err.line('oxide-kv: No seed made enough progress to test anything; run more seeds, or other ones');
+  return EXIT.failed;
 }
 
 /** Runs the seeds in batches on a pool of threads. With `--broken`, the run ends at the first violation. */
