@@ -1,8 +1,10 @@
 /** Tests what `oxide-kv learn` prints, and when it opens a browser. */
+import { Socket } from 'node:dgram';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { syncBuiltinESMExports } from 'node:module';
+import os, { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { renderUnicodeCompact } from 'uqr';
 import { run } from '../../src/cli/main.ts';
 import { getOpenCommand } from '../../src/cli/open-browser.ts';
@@ -36,6 +38,32 @@ test("prints a QR code and the teacher's link for a classroom, even if there is 
   expect(text).toMatch(/█▀▄|▄▄▄▄▄/);
   expect(text).toMatch(/^Students open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
   expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
+});
+
+test.each([
+  ['the address of the default route, although a VPN is listed first', '192.168.1.20', '100.96.0.7'],
+  ['the first address, if there is no default route', '100.96.0.7', '192.168.1.20'],
+])('students get %s', async (_, expectedAddress, otherAddress) => {
+  const common = { family: 'IPv4', internal: false, netmask: '', mac: '', cidr: null } as const;
+  const hasRoute = expectedAddress === '192.168.1.20';
+  const spies = [
+    vi.spyOn(os, 'networkInterfaces').mockReturnValue({
+      tailscale0: [{ ...common, address: '100.96.0.7' }],
+      wlan0: [{ ...common, address: '192.168.1.20' }],
+    }),
+    vi.spyOn(Socket.prototype, 'address').mockReturnValue({ address: '192.168.1.20', family: 'IPv4', port: 1 }),
+    vi.spyOn(Socket.prototype, 'connect').mockImplementation(function (this: Socket) {
+      process.nextTick(() => (hasRoute ? this.emit('connect') : this.emit('error', new Error('connect ENETUNREACH'))));
+    }),
+  ];
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    for (const spy of spies) spy.mockRestore();
+    syncBuiltinESMExports();
+  });
+  const { text } = await startLearn(['--host', '0.0.0.0'], {});
+  expect(text).toContain(`Students open http://${expectedAddress}:`);
+  expect(text).toContain(`Another address of this machine: http://${otherAddress}:`);
 });
 
 test.each([

@@ -8,6 +8,8 @@
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
 import { isIPv4, type Socket } from 'node:net';
@@ -68,8 +70,9 @@ export class PageServer {
   readonly #classroom: Classroom = new Classroom();
   readonly #isNamed: boolean;
 
-  private constructor(server: Server, html: string, { host, name, fragment = '' }: PageServerOptions) {
-    this.urls = listUrls(server, host);
+  private constructor(server: Server, html: string, hosts: readonly string[], options: PageServerOptions) {
+    const { host, name, fragment = '' } = options;
+    this.urls = listUrls(server, hosts);
     this.studentUrl = name === undefined ? this.urls[0] : resolveName(name, this.urls[0]);
     this.#isNamed = name !== undefined;
     const machineName = hostname().toLowerCase();
@@ -92,13 +95,14 @@ export class PageServer {
       connectionsCheckingInterval: headersMs / 2,
     };
     const html = readFileSync(resolvePackageFile('#page'), 'utf8');
+    const hosts = await listHosts(options.host);
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
       const server = createServer(httpOptions).setTimeout(idleMs);
       limitConnections(server, connectionsMax);
       try {
         await listenOn(server, { host: options.host, port }, { backlog: BACKLOG });
-        return new PageServer(server, html, options);
+        return new PageServer(server, html, hosts, options);
       } catch (error) {
         failure = error;
         if (!(await canListenOn(options.host))) break;
@@ -210,14 +214,27 @@ function resolveName(name: string, ownUrl: string): string {
   return url.href;
 }
 
-function listUrls(server: Server, host: string): readonly [string, ...string[]] {
+function listUrls(server: Server, hosts: readonly string[]): readonly [string, ...string[]] {
   const boundAddress = server.address();
   const port = typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : 0;
   const toUrl = (name: string): string => `http://${name.includes(':') ? `[${name}]` : name}:${port}/`;
-  if (host !== '0.0.0.0' && host !== '::') return [toUrl(host)];
-  const [first = toUrl('127.0.0.1'), ...others] = Object.values(networkInterfaces())
+  return [toUrl(hosts[0] ?? '127.0.0.1'), ...hosts.slice(1).map(toUrl)];
+}
+
+/** Lists the addresses of a server that listens on `host`. That of the default route is first, since another may be a VPN's. */
+async function listHosts(host: string): Promise<readonly string[]> {
+  if (host !== '0.0.0.0' && host !== '::') return [host];
+  // Connecting a UDP socket selects a route, and sends nothing. The address is reserved for documentation.
+  const socket = createSocket('udp4');
+  socket.connect(9, '203.0.113.1');
+  const routeAddress = await once(socket, 'connect').then(
+    () => socket.address().address,
+    () => undefined,
+  );
+  socket.close();
+  return Object.values(networkInterfaces())
     .flatMap((list) => list ?? [])
     .filter(({ family, internal }) => family === 'IPv4' && !internal)
-    .map(({ address }) => toUrl(address));
-  return [first, ...others];
+    .map(({ address }) => address)
+    .toSorted((a, b) => Number(b === routeAddress) - Number(a === routeAddress));
 }
