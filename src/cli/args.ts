@@ -1,4 +1,5 @@
 /** Declares command-line options and parses them strictly. */
+import { existsSync, statSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { parseDuration } from '../lib/duration.ts';
 import { findNearestWord } from '../lib/nearest.ts';
@@ -149,7 +150,15 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
     }
   }
   checkPositionalCount(syntax, positionals);
+  for (const [i, name] of syntax.positionals.entries()) if (/FILE|TEXT/.test(name)) rejectDirectory(positionals[i]);
+  for (const { name, placeholder } of specs) if (placeholder === 'FILE') rejectDirectory(values.get(name)?.at(-1));
   return new Args(positionals, values);
+}
+
+/** Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path. */
+export function rejectDirectory(path: string | undefined, hint = ''): void {
+  if (path !== undefined && path !== '-' && existsSync(path) && statSync(path).isDirectory())
+    throw new UsageError(`"${path}" is a directory, not a file`, hint);
 }
 
 interface OptionToken {

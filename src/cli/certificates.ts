@@ -4,7 +4,7 @@ import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { describeCertExpiry } from '../net/cert-expiry.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
-import type { Args, Options } from './args.ts';
+import { type Args, type Options, rejectDirectory } from './args.ts';
 import type { CliOutput } from './output.ts';
 import { UsageError } from './failure.ts';
 
@@ -75,5 +75,6 @@ export function readCertificates(files: {
 }
 
 function readPemFile(path: string | undefined): string | undefined {
+  rejectDirectory(path);
   return path === undefined || path === '' ? undefined : readFileSync(path, 'utf8');
 }

@@ -43,7 +43,7 @@ describe('oxide-kv export and import', () => {
     // A backup consists of 4096-byte pages and a 32-byte SHA-256 checksum.
     expect(snapshot.length % 4096).toBe(32);
     expect(lstatSync(pipe).isFIFO()).toBe(true);
-    expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
+    expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: ".*" is a directory, not a file/);
   });
 
   test('two concurrent exports to one path both succeed, and leave no temporary files behind', async () => {
@@ -53,7 +53,7 @@ describe('oxide-kv export and import', () => {
     expect(results.map(({ code }) => code)).toEqual([0, 0]);
     // This export fails because its target is a directory. It must not leave a temporary file behind either.
     mkdirSync(join(outputFolder, 'b'));
-    expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(1);
+    expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(64);
     expect(readdirSync(outputFolder)).toEqual(['a', 'b']);
   });
 });

@@ -11,8 +11,9 @@ import {
   type Operation,
 } from '../../sim/linearizability/history.ts';
 import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
+import { rejectDirectory } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
-import { CommandError, EXIT } from '../failure.ts';
+import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
 import { formatTable, formatCount } from '../../lib/units.ts';
 
@@ -66,6 +67,7 @@ async function readHistory(path: string, context: Context, progress: ProgressLin
     reader.push(await context.readStdin(HISTORY_LIMITS.bytesMax));
     return reader.finish();
   }
+  rejectDirectory(path);
   for await (const chunk of createReadStream(path)) {
     const bytes: unknown = chunk;
     if (bytes instanceof Uint8Array) reader.push(bytes);
@@ -77,7 +79,7 @@ async function readHistory(path: string, context: Context, progress: ProgressLin
 /** Converts a read error or a parse error to a {@link CommandError}. Returns any other error unchanged. */
 function convertReadError(error: unknown): unknown {
   const isSystemError = error instanceof Error && 'syscall' in error;
-  if (!(error instanceof HistoryError) && !isSystemError) return error;
+  if (!(error instanceof HistoryError || error instanceof UsageError) && !isSystemError) return error;
   const message = isSystemError ? `Cannot read history: ${getErrorMessage(error)}` : getErrorMessage(error);
   return new CommandError('bad_request', message, { cause: error, exitCode: EXIT_MALFORMED });
 }

@@ -1,5 +1,5 @@
 /** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
-import { existsSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
 import { LiveSource } from '../../demo/lab/live/source.ts';
@@ -11,7 +11,7 @@ import { createLinePrinter } from '../../demo/tui/plain.ts';
 import { withAlternateScreen } from '../../demo/tui/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
-import { type Args, checkActionArgs } from '../args.ts';
+import { type Args, checkActionArgs, rejectDirectory } from '../args.ts';
 import { type CliCommand, type Context, reportSuccess } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -60,11 +60,7 @@ export const command: CliCommand = {
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
       );
-    if (statSync(path).isDirectory())
-      throw new UsageError(
-        `"${path}" is a directory`,
-        `Give the file of your node, such as ${join(path, DEFAULT_FILE)}`,
-      );
+    rejectDirectory(path, `Give the file of your node, such as ${join(path, DEFAULT_FILE)}`);
     if (isLive) return await runLive(path, args, context);
     const stopController = new AbortController();
     const { stopped, release } = watchForStop(context);

@@ -2,7 +2,7 @@
 import type { LevelCheckResult } from '../../demo/lessons/level-check.ts';
 import type { Level } from '../../demo/lessons/level.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
-import { type Args, checkActionArgs } from '../args.ts';
+import { type Args, checkActionArgs, rejectDirectory } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { ProgressLine } from '../progress.ts';
@@ -36,6 +36,7 @@ export const command: CliCommand = {
       );
     const path = args.positional(action === undefined ? 0 : 1);
     if (path === '') throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
+    rejectDirectory(path);
     if (action !== undefined) checkActionArgs(args, action, 2, ['host', 'port', 'name']);
     const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(

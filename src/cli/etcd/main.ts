@@ -5,7 +5,7 @@ import { getErrorCode } from '../../lib/errors.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
-import type { Args } from '../args.ts';
+import { type Args, rejectDirectory } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, explainError } from '../failure.ts';
 import { formatCommandHelp } from '../help.ts';
@@ -104,7 +104,10 @@ function createLogger(
     for (const target of targets) {
       if (target === 'stdout') out.write(line);
       else if (['stderr', 'default', 'systemd/journal'].includes(target)) err.write(line);
-      else retryWhileHeld(() => appendFileSync(target, line));
+      else {
+        rejectDirectory(target);
+        retryWhileHeld(() => appendFileSync(target, line));
+      }
     }
   };
 }

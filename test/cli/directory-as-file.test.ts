@@ -1,0 +1,71 @@
+/** Gives a directory to every command, option and variable that takes a file. */
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from 'vitest';
+import { run as runEtcd } from '../../src/cli/etcd/main.ts';
+import { CLI_COMMANDS } from '../../src/cli/main.ts';
+import { createFakeContext, runInProcess } from './fake-context.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-directory-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const MESSAGE = `"${directory}" is a directory, not a file`;
+const commands = await Promise.all(CLI_COMMANDS.map(async ([, , load]) => (await load()).command));
+const OPTION_LINES = commands.flatMap(({ name, positionals, options }) =>
+  Object.keys(options)
+    .filter((option) => option.endsWith(' FILE'))
+    .map((option) => [name, ...positionals.filter((each) => !each.startsWith('[')).map(() => 'x'), option].join(' ')),
+);
+const ARGUMENT_LINES = [
+  'check FILE',
+  'export FILE',
+  'import FILE',
+  'lab FILE',
+  'lab init FILE',
+  'lab run FILE',
+  'lesson FILE',
+  'lesson check FILE',
+  'lesson link FILE',
+  'replay FILE',
+  'snapshot save FILE',
+  'snapshot restore FILE --data FILE/restored',
+];
+
+function toArgv(line: string): readonly string[] {
+  return line.split(' ').map((word) => word.replace('FILE', directory).replace('OTHER', import.meta.filename));
+}
+
+test('the tables cover every command that takes a file', () => {
+  const names = commands
+    .filter(({ positionals }) => /FILE|HISTORY|TEXT/.test(positionals.join()))
+    .map(({ name }) => name);
+  expect(new Set(ARGUMENT_LINES.map((line) => line.split(' ')[0]))).toEqual(new Set(names));
+  expect(OPTION_LINES).toEqual(expect.arrayContaining(['sim --results FILE', 'get x --ca FILE']));
+});
+
+test.each([...ARGUMENT_LINES, ...OPTION_LINES])('oxide-kv %s', async (line) => {
+  const { code, err } = await runInProcess(toArgv(line));
+  expect(err).toContain(MESSAGE);
+  expect(code).toBe(line.startsWith('check') ? 2 : 64);
+  expect(readdirSync(directory)).toEqual([]);
+});
+
+test.each(['OXIDE_KV_CA', 'OXIDE_KV_CERT', 'OXIDE_KV_KEY'])('oxide-kv get with $%s', async (variable) => {
+  const file = import.meta.filename;
+  const env = { OXIDE_KV_CA: file, OXIDE_KV_CERT: file, OXIDE_KV_KEY: file, [variable]: directory };
+  expect(await runInProcess(['get', 'x'], { env })).toMatchObject({ code: 64, err: expect.stringContaining(MESSAGE) });
+});
+
+test.each([
+  'https --cert-file FILE --key-file OTHER',
+  'https --cert-file OTHER --key-file FILE',
+  'https --cert-file OTHER --key-file OTHER --trusted-ca-file FILE',
+  'http --log-outputs FILE',
+])('oxide-etcd on %s', async (line) => {
+  const [scheme, ...flags] = toArgv(line);
+  const url = `${scheme}://127.0.0.1:0`;
+  const context = createFakeContext({});
+  expect(await runEtcd(['--listen-client-urls', url, '--advertise-client-urls', url, ...flags], context)).toBe(1);
+  expect(context.errSink.text).toContain(MESSAGE);
+});
