@@ -1,7 +1,7 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { dirname, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { defaultExclude, defineConfig } from 'vitest/config';
+import { type ViteUserConfig, defaultExclude, defineConfig, mergeConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Vitest's module IDs and glob patterns separate folders with slashes, also on Windows. */
@@ -11,6 +11,12 @@ function toSlashes(path: string): string {
 
 const ROOT = toSlashes(fileURLToPath(new URL('.', import.meta.url)));
 const LONG_FILES = 'test/**/*.long.test.{ts,tsx}';
+
+/**
+ * These long tests start clients at a fixed rate that saturates a node. Beside other tests, the node would get a fraction of a core,
+ * fall further behind with each client, and answer too late. So they run first, and alone.
+ */
+const SATURATING_FILES = ['test/server/greedy.long.test.ts'];
 
 /** The folders of test/ that `npm test` runs on Windows. Tests in other folders use signals, shells or symbolic links. */
 const PORTABLE_FOLDERS = ['lib', 'raft', 'kv', 'sim', 'demo/lessons'];
@@ -93,39 +99,53 @@ function selectFiles(mode: string): string[] {
   return PORTABLE_FOLDERS.map((folder) => `test/${folder}/**/*.test.{ts,tsx}`);
 }
 
-// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
-export default defineConfig(({ mode }) => ({
-  plugins: [compiledSourcesPlugin],
-  oxc: { jsx: { runtime: 'automatic', development: false } },
-  // Files in dist/ change only because a source file changed, which has already triggered a run.
-  server: { watch: { ignored: [`${ROOT}dist/**`] } },
-  test: {
-    include: selectFiles(mode),
-    exclude: mode === 'quick' ? [...defaultExclude, LONG_FILES] : defaultExclude,
-    globalSetup: ['test/support/build.ts'],
-    // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.
-    testTimeout: 60_000,
-    hookTimeout: 60_000,
-    expect: { poll: { interval: 10, timeout: 20_000 } },
-    server: { deps: { external: [/\/dist\/src\//] } },
-    // The tests import the build, so Vitest cannot tell which tests depend on a changed source file.
-    forceRerunTriggers: [`${ROOT}src/**`, `${ROOT}vitest.config.ts`],
-    // Reloading the sources for each test file would take a fifth of the total time.
-    isolate: false,
-    env: {
-      // React's development build is several times slower, and users never get it.
-      NODE_ENV: 'production',
-      // Node.js parses all its root certificates at startup if this is set, and the quick tests start some 200 processes. Only
-      // long tests download anything.
-      ...(mode === 'quick' ? { NODE_EXTRA_CA_CERTS: '' } : {}),
+/** Returns the settings that all test files of a run share. */
+function createSharedConfig(mode: string): ViteUserConfig {
+  return {
+    plugins: [compiledSourcesPlugin],
+    oxc: { jsx: { runtime: 'automatic', development: false } },
+    // Files in dist/ change only because a source file changed, which has already triggered a run.
+    server: { watch: { ignored: [`${ROOT}dist/**`] } },
+    test: {
+      // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.
+      testTimeout: 60_000,
+      hookTimeout: 60_000,
+      expect: { poll: { interval: 10, timeout: 20_000 } },
+      server: { deps: { external: [/\/dist\/src\//] } },
+      // The tests import the build, so Vitest cannot tell which tests depend on a changed source file.
+      forceRerunTriggers: [`${ROOT}src/**`, `${ROOT}vitest.config.ts`],
+      // Reloading the sources for each test file would take a fifth of the total time.
+      isolate: false,
+      env: {
+        // React's development build is several times slower, and users never get it.
+        NODE_ENV: 'production',
+        // Node.js parses all its root certificates at startup if this is set, and the quick tests start some 200 processes. Only
+        // long tests download anything.
+        ...(mode === 'quick' ? { NODE_EXTRA_CA_CERTS: '' } : {}),
+      },
+      // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
+      execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
+      sequence: { sequencer: SlowFirstSequencer },
+      // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy. Long tests compute more and
+      // start more processes, and with four workers their nodes miss timeouts.
+      maxWorkers: mode === 'long' ? 3 : 4,
+      // Concurrent tests mostly wait, so many can run at once.
+      maxConcurrency: 20,
     },
-    // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
-    execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
-    sequence: { sequencer: SlowFirstSequencer },
-    // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy. Long tests compute more and
-    // start more processes, and with four workers their nodes miss timeouts.
-    maxWorkers: mode === 'long' ? 3 : 4,
-    // Concurrent tests mostly wait, so many can run at once.
-    maxConcurrency: 20,
-  },
-}));
+  };
+}
+
+// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
+export default defineConfig(({ mode }) => {
+  const shared = createSharedConfig(mode);
+  const include = selectFiles(mode);
+  const groups = [
+    { name: 'alone', include: SATURATING_FILES, sequence: { groupOrder: 1 } },
+    { name: 'long', include, exclude: [...defaultExclude, ...SATURATING_FILES], sequence: { groupOrder: 2 } },
+  ];
+  const files =
+    mode === 'long'
+      ? { projects: groups.map((test) => mergeConfig(shared, { mode, test })) }
+      : { include, exclude: mode === 'quick' ? [...defaultExclude, LONG_FILES] : defaultExclude };
+  return mergeConfig(shared, { test: { ...files, globalSetup: ['test/support/build.ts'] } });
+});
