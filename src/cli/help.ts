@@ -35,7 +35,7 @@ export function formatProgramHelp(
     'Examples:',
     '  # Watch five nodes, break them, and see how Raft recovers',
     '  oxide-kv demo',
-    '  # Take the tour of Raft and play the levels in a browser',
+    '  # Read the essay on Raft and play the levels in a browser',
     '  oxide-kv learn',
     '  # Write your own Raft node',
     '  oxide-kv lab init',

@@ -1,4 +1,4 @@
-/** Serves the web page with the Raft tour and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
+/** Serves the web page with the Raft essay and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
 import { renderUnicodeCompact } from 'uqr';
 import { isLoopbackUrl } from '../demo/lessons/classroom.ts';
 import { PageServer } from '../demo/web/server/page-server.ts';

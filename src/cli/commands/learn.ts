@@ -1,4 +1,4 @@
-/** `oxide-kv learn`: serves the web page with the Raft tour and the game levels, to one student or to a class. */
+/** `oxide-kv learn`: serves the web page with the Raft essay and the game levels, to one student or to a class. */
 import type { CliCommand } from '../command.ts';
 import { PAGE_SERVER_OPTIONS, servePage } from '../serve-page.ts';
 
@@ -6,13 +6,13 @@ export const command: CliCommand = {
   name: 'learn',
   positionals: [],
   description: [
-    'Serves a page that teaches Raft with a tour, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',
+    'Serves a page that teaches Raft with an interactive essay, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',
     "With --host 0.0.0.0, a class can join by a QR code, and every browser runs its own cluster. The command also prints a private link to the teacher's view, which shows the progress of the class and how the students answered each question. Once that view has been opened, students see an answer only after the teacher has revealed it.",
     'The variable BROWSER names the program that opens the page, with any arguments. With BROWSER=none, or without a terminal, the command only prints the address.',
   ],
   options: { ...PAGE_SERVER_OPTIONS, '--json': 'Print the links as JSON, and do not open a browser' },
   examples: {
-    'oxide-kv learn': 'Take the tour and play the levels',
+    'oxide-kv learn': 'Read the essay and play the levels',
     'oxide-kv learn --host 0.0.0.0': 'Teach a class',
     'oxide-kv learn --port 8000 --name hub.example.edu':
       'Teach a class through a reverse proxy at http://hub.example.edu/',

@@ -1,7 +1,7 @@
 /** The progress that students' browsers report to the classroom server, the counts that the teacher sees, and the answers that the teacher has revealed. */
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
-/** The progress of one student. Tour steps and levels are identified by the names that they have in URLs. */
+/** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
 export interface ProgressReport {
   /** The step or level that is open, or {@link FREE_PLAY_NAME} for anything else. */
   readonly currentLesson: string;
@@ -21,7 +21,7 @@ export interface ClassSummary {
   readonly openCountByLesson: Counts;
   /** The number of students who have solved each lesson. */
   readonly solvedCountByLesson: Counts;
-  /** The votes for each answer, by the name of the question's step. */
+  /** The votes for each answer, by the name of the question's lesson. */
   readonly votes: Record<string, Counts>;
   /** The lessons whose answers the teacher has not revealed yet. */
   readonly withheldLessons: readonly string[];
@@ -32,7 +32,7 @@ export interface ClassSummary {
 /** This limit keeps the memory that a classroom uses within a few megabytes. */
 export const STUDENTS_MAX = 1000;
 
-/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in steps and levels are included. */
+/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in sections and levels are included. */
 export function encodeReport({ currentLesson, solvedLessons, answers }: ProgressReport): string {
   const query = new URLSearchParams({
     place: LESSONS_BY_NAME.has(currentLesson) ? currentLesson : FREE_PLAY_NAME,
@@ -43,7 +43,7 @@ export function encodeReport({ currentLesson, solvedLessons, answers }: Progress
 }
 
 /**
- * Parses a report from an untrusted browser. Steps, levels and answers that do not exist are left out, because another version of
+ * Parses a report from an untrusted browser. Sections, levels and answers that do not exist are left out, because another version of
  * the page may have stored them.
  */
 export function parseReport(query: URLSearchParams): ProgressReport {

@@ -81,7 +81,7 @@ export const GLOSSARY: readonly {
   },
   'Where our servers differ from Figure 2': {
     'no-op':
-      'An empty entry that each new leader appends. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
+      'An empty entry that each new leader appends, except in the essay and in some levels. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
     'short heartbeats':
       'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that have passed a consistency check by the same leader.',
     'faster log repair':
@@ -89,7 +89,7 @@ export const GLOSSARY: readonly {
     forwarding:
       'In the paper, a follower rejects a client and redirects it to the leader (§5.1, §8). Our followers forward a write to the leader. They answer a read themselves, after asking the leader for its `commitIndex` (thesis §6.4).',
     'saved commitIndex':
-      'In the tour, the levels and free play, `commitIndex` restarts at 0 or at the end of the snapshot. The real store, and a run shared from its dashboard, restart from a saved value.',
+      'In the essay, the levels and free play, `commitIndex` restarts at 0 or at the end of the snapshot. The real store, and a run shared from its dashboard, restart from a saved value.',
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },

@@ -1,14 +1,14 @@
 /** The lesson names that are used as URL fragments, as in `oxide-kv.html#figure-8`. */
+import { ESSAY } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
 import { LEVELS } from './levels.ts';
-import { LANDING_PAGE, TOUR } from './tour.ts';
 
 /** The URL fragment of free play, in which no lesson is open. */
 export const FREE_PLAY_NAME = 'free';
 /** All levels loaded from links get this name, so that none can pose as a built-in level. */
 export const LINKED_LEVEL_NAME = 'level';
 
-/** Maps each name to its lesson: the landing page, a step of the tour or a level. */
+/** Maps each name to its lesson: a section of the essay or a level. */
 export const LESSONS_BY_NAME: ReadonlyMap<string, LessonSetup> = new Map(
-  [LANDING_PAGE, ...TOUR, ...LEVELS].map((lesson) => [lesson.name, lesson]),
+  [...ESSAY, ...LEVELS].map((lesson) => [lesson.name, lesson]),
 );

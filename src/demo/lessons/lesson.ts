@@ -1,5 +1,5 @@
 /**
- * The data types of lessons. A lesson is one page of the tour, or one level. Each lesson starts its own deterministic run, so its
+ * The data types of lessons. A lesson is one section of the essay, or one level. Each lesson starts its own deterministic run, so its
  * text may name specific nodes, and tests can check what the text says.
  */
 import type { RunSetup } from '../../sim/time-travel/api.ts';
@@ -18,7 +18,7 @@ export interface Question {
   readonly correctKey: string;
 }
 
-/** A page of the tour or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
+/** A section of the essay or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
 export interface LessonSetup extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
@@ -38,9 +38,7 @@ export interface LessonSetup extends RunSetup {
   readonly hints: readonly string[];
   /** The explanation that is shown once the lesson is solved. */
   readonly explanation: string;
-  /**
-   * The script lines that reach the goals. In the tour, at most one line acts on the cluster, and the others only advance time.
-   */
+  /** The script lines that reach the goals. */
   readonly solution: readonly string[];
 }
 

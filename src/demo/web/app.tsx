@@ -17,7 +17,7 @@ import { Logs } from './logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
-import { type Scene, listHiddenParts } from './scene.ts';
+import { listHiddenParts } from './scene.ts';
 import { ViolationSummary, SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
@@ -28,7 +28,11 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const [dialog, setDialog] = useState<DialogName>();
   const [lessonName, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
-  useClassroom(player, progress);
+  const { isWithheld, vote } = useClassroom(progress, [lessonName])(lessonName);
+  useEffect(() => {
+    player.setAnswerWithheld(isWithheld);
+    if (vote !== undefined) void player.predict(vote);
+  }, [player, lessonName, isWithheld, vote]);
 
   const [diagram, setDiagramShown] = useDiagram(player, view);
   // Playing, stepping and seeking close the space-time diagram, because it is not animated.
@@ -64,7 +68,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
       {diagram === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
-  const hiddenParts = [...listHiddenParts(scene), ...(isAnswerHidden(scene, view) ? ['answer'] : [])].join(' ');
+  const hiddenParts = listHiddenParts(scene).join(' ');
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
@@ -113,12 +117,6 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   return [diagram, setDiagramShown];
 }
 
-/** Whether the inspector must not say yet what a server will do. The page that invites a click on a message is exempt. */
-function isAnswerHidden({ kind, lesson }: Scene, view: PlayerView): boolean {
-  const isAsking = kind === 'tour' && lesson.question !== undefined && !lesson.text.includes('**Click any message**');
-  return isAsking && (view.isAnswerWithheld || (view.answer === undefined && !view.isSolved));
-}
-
 /** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
 function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
   if (errorMessage === '') return <main className="placeholder">Starting the servers…</main>;
@@ -126,7 +124,7 @@ function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
     <main className="placeholder">
       <h1>This link cannot be opened</h1>
       <p role="alert">{errorMessage}</p>
-      <a className="button primary" href="#opening">
+      <a className="button primary" href="#tour-1">
         Go to the start page
       </a>
     </main>
@@ -151,22 +149,19 @@ function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: 
 function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: ReactNode }): ReactNode {
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
-  // Until the fields have been introduced, only the student selects a server.
-  const suggestServer = (id: number): Selection =>
-    listHiddenParts(scene).includes('fields') ? undefined : { kind: 'server', id };
-  const isOffered = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
+  const isOffered = ({ command }: ToolAction): boolean => isAllowed(scene, command);
   // A scene opens with the leader selected, unless only other servers offer a move.
-  const [selection, setSelection] = useState(() => {
+  const [selection, setSelection] = useState((): Selection => {
     const servers = [findLeader(frame) ?? [], frame.servers].flat();
     const movable = servers.find((each) => listServerActions(scene, frame, each, 0).some(isOffered));
-    return suggestServer((movable ?? servers[0])?.id ?? 1);
+    return { kind: 'server', id: (movable ?? servers[0])?.id ?? 1 };
   });
   // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
   const [stop, setStop] = useState<PlayerView['stop']>();
   if (stop !== view.stop) {
     setStop(view.stop);
     if (view.stop !== undefined) setSelection({ kind: 'message', id: view.stop.message.id });
-    else if (stop !== undefined && selection?.kind === 'message') setSelection(suggestServer(stop.message.to));
+    else if (stop !== undefined && selection?.kind === 'message') setSelection({ kind: 'server', id: stop.message.to });
   }
   const select = (newSelection: Selection): void => {
     // Time is paused, because the message would otherwise be delivered before the student has read its fields.

@@ -3,9 +3,9 @@ import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
 import { defined } from '../../lib/assert.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
 import { type ClassSummary, type ProgressReport, encodeReport, isLoopbackUrl } from '../lessons/classroom.ts';
+import { ESSAY, SECTIONS } from '../lessons/essay.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import { TOUR } from '../lessons/tour.ts';
-import type { Player } from './player.ts';
+import { Figure } from './figure.tsx';
 import { getOrSetStoredValue } from './progress.ts';
 import { formatText } from './prose.tsx';
 
@@ -24,8 +24,8 @@ const REQUEST_TIMEOUT_MS = 5000;
 /** After this many failed requests in a row, the server counts as gone, and is asked less often. */
 const FAILURES_MAX = 10;
 
-/** All lessons (tour pages and levels), each with its kind and its number within that kind. */
-const NUMBERED_LESSONS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
+/** All lessons (sections of the essay, and levels), each with its kind and its number within that kind. */
+const NUMBERED_LESSONS = Object.entries({ Section: ESSAY, Level: LEVELS }).flatMap(([kind, lessons]) =>
   lessons.map((lesson, i) => ({ ...lesson, kind, number: i + 1 })),
 );
 type NumberedLesson = (typeof NUMBERED_LESSONS)[number];
@@ -70,20 +70,27 @@ function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boole
   return state;
 }
 
-/** Reports the student's progress whenever it changes, and tells the player whether the answer to the question is withheld. */
-export function useClassroom(player: Player, report: ProgressReport): void {
-  const { currentLesson, answers } = report;
-  const url = hasServer() && currentLesson !== '' ? `report?${encodeReport(report)}` : undefined;
-  const { body, failureCount } = usePolling<readonly string[]>(url, (lessons) => lessons.includes(currentLesson));
-  // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any more.
-  const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(currentLesson)?.question !== undefined;
-  const isWithheld = (body?.includes(currentLesson) ?? mayBeWithheld) && failureCount < FAILURES_MAX;
-  // A student who comes back to an open question finds the vote that counts.
-  const vote = isWithheld && body !== undefined ? answers.get(currentLesson) : undefined;
-  useEffect(() => {
-    player.setAnswerWithheld(isWithheld);
-    if (vote !== undefined) void player.predict(vote);
-  }, [player, currentLesson, isWithheld, vote]);
+/** What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open question. */
+export interface QuestionState {
+  readonly isWithheld: boolean;
+  readonly vote: string | undefined;
+}
+
+/**
+ * Reports the student's progress whenever it changes, and asks again for as long as the answer of one of `shownLessons` is withheld.
+ * Returns a function that gives the state of a lesson's question.
+ */
+export function useClassroom(report: ProgressReport, shownLessons: readonly string[]): (name: string) => QuestionState {
+  const url = hasServer() && report.currentLesson !== '' ? `report?${encodeReport(report)}` : undefined;
+  const { body, failureCount } = usePolling<readonly string[]>(url, (lessons) =>
+    shownLessons.some((name) => lessons.includes(name)),
+  );
+  return (name) => {
+    // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any more.
+    const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(name)?.question !== undefined;
+    const isWithheld = (body?.includes(name) ?? mayBeWithheld) && failureCount < FAILURES_MAX;
+    return { isWithheld, vote: isWithheld && body !== undefined ? report.answers.get(name) : undefined };
+  };
 }
 
 /** Whether the URL requests the teacher's view. */
@@ -127,7 +134,7 @@ export function TeacherView(): ReactNode {
         </select>
         {chosenLesson === undefined ? (
           <div className="teacher-progress">
-            <Progress kind="Tour" summary={summary} />
+            <Progress kind="Section" summary={summary} />
             <Progress kind="Level" summary={summary} />
           </div>
         ) : (
@@ -158,24 +165,24 @@ function JoinAddress({ url, qrCode: { size, path } }: NonNullable<ClassSummary['
 }
 
 /**
- * Shows a bar for each lesson. For a tour page, the bar is the share of the class that is currently on that page. For a
+ * Shows a bar for each lesson. For a section, the bar is the share of the class that is currently reading it. For a
  * level, it is the share that has solved the level.
  */
-function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
+function Progress({ kind, summary }: { kind: 'Section' | 'Level'; summary: ClassSummary }): ReactNode {
   const { openCountByLesson, solvedCountByLesson, studentCount } = summary;
-  const isTour = kind === 'Tour';
-  const [heading, counts] = isTour ? ['Tour', openCountByLesson] : ['Levels', solvedCountByLesson];
+  const isEssay = kind === 'Section';
+  const [heading, counts] = isEssay ? ['Essay', openCountByLesson] : ['Levels', solvedCountByLesson];
   return (
     <section aria-label={heading}>
       <h2>
-        {heading} <small>{isTour ? 'here now' : 'solved'}</small>
+        {heading} <small>{isEssay ? 'here now' : 'solved'}</small>
       </h2>
       <ol>
         {NUMBERED_LESSONS.filter((lesson) => lesson.kind === kind).map(({ name, number, title }) => (
           <li key={name}>
             <small>{number}</small>
             <span className="grow">{title}</span>
-            {!isTour && name in openCountByLesson && <strong>{openCountByLesson[name]} here</strong>}
+            {!isEssay && name in openCountByLesson && <strong>{openCountByLesson[name]} here</strong>}
             <progress aria-hidden="true" value={counts[name] ?? 0} max={studentCount} />
             <b>{counts[name]}</b>
           </li>
@@ -191,11 +198,17 @@ function Poll(props: { lesson: NumberedLesson; summary: ClassSummary; onReveal: 
   const { text, choices, correctKey } = defined(lesson.question, 'question');
   const isRevealed = summary !== EMPTY_SUMMARY && !summary.withheldLessons.includes(lesson.name);
   const votes = summary.votes[lesson.name] ?? {};
+  const section = SECTIONS.find(({ name }) => name === lesson.name);
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
   return (
     <section className="teacher-poll" aria-label="Votes">
-      <small>{`${total} of ${summary.studentCount} have answered`}</small>
-      <p>{formatText(lesson.text)}</p>
+      <div className="teacher-scene">
+        <div className="prose">
+          <p>{formatText(lesson.text)}</p>
+          <p aria-live="polite">{isRevealed && formatText(lesson.explanation)}</p>
+        </div>
+        {section && <Figure key={section.name} section={section} isOpen={isRevealed} />}
+      </div>
       <h1>{formatText(text)}</h1>
       <ul>
         {[...choices].map(([key, choice]) => (
@@ -208,14 +221,14 @@ function Poll(props: { lesson: NumberedLesson; summary: ClassSummary; onReveal: 
           </li>
         ))}
       </ul>
-      <p aria-live="polite">{isRevealed && formatText(lesson.explanation)}</p>
       <div className="actions">
         <button className="primary" disabled={isRevealed} onClick={onReveal}>
           Reveal the answer
         </button>
         <a className="button" href={`#${lesson.name}`} target="_blank" rel="noreferrer">
-          Open the cluster
+          {section ? 'Open the section' : 'Open the cluster'}
         </a>
+        <span>{`${total} of ${summary.studentCount} have answered`}</span>
       </div>
     </section>
   );

@@ -31,15 +31,16 @@ interface ClusterProps {
   readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
-  readonly selection: Selection;
-  readonly onSelect: (selection: Selection) => void;
+  readonly selection?: Selection;
+  /** Without this callback, the picture is a figure of the essay: it is compact, and has no buttons and no client. */
+  readonly onSelect?: ((selection: Selection) => void) | undefined;
 }
 
 /** Draws the cluster and its legend. If the user prefers reduced motion, nothing is animated between the frames of the trace. */
 export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
-  const ring = layOutRing(ids, useIsPhone());
+  const ring = layOutRing(ids, useIsPhone() || onSelect === undefined);
   const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
   const labelAreas = [
@@ -65,7 +66,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
             nowMs={prefersReducedMotion ? frame.atMs : nowMs}
           />
         ))}
-        <Client {...{ trace, frame, nowMs }} />
+        {onSelect && <Client {...{ trace, frame, nowMs }} />}
         {messages.map((placed) => (
           <MessageInFlight key={placed.message.id} {...{ placed, selection, onSelect }} />
         ))}
@@ -94,6 +95,7 @@ function createButtonProps(
   item: NonNullable<Selection>,
   { selection, onSelect }: SelectionProps,
 ): SVGProps<SVGGElement> {
+  if (onSelect === undefined) return {};
   const isSelected = selection?.kind === item.kind && selection.id === item.id;
   return {
     role: 'button',
@@ -271,7 +273,7 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
   );
 }
 
-function getLegendLabel({ rpc, kind }: Message): string {
+export function getLegendLabel({ rpc, kind }: Message): string {
   if (kind === 'request') return rpc === 'other' ? 'other message' : rpc;
   if (rpc === 'RequestVote' || rpc === 'PreVote') return kind === 'accepted' ? 'granted' : 'refused';
   if (kind === 'rejected') return kind;

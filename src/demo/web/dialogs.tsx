@@ -24,7 +24,7 @@ export interface PanelProps {
 }
 
 /** The levels by chapter, in their order. */
-export const CHAPTERS = [...new Set(LEVELS.map(({ chapter }) => chapter))].map((title) => ({
+const CHAPTERS = [...new Set(LEVELS.map(({ chapter }) => chapter))].map((title) => ({
   title,
   levels: LEVELS.filter(({ chapter }) => chapter === title),
 }));
@@ -48,15 +48,27 @@ function showModal(dialog: HTMLDialogElement | null): void {
   dialog?.showModal();
 }
 
-/** Shows one dialog. Pressing Escape, clicking outside the dialog or choosing a level closes it. */
+/** Shows one of the dialogs of a level or of free play. */
 export function Dialogs({ name, ...props }: PanelProps & { readonly name: DialogName }): ReactNode {
-  const [title, Content] = DIALOGS[name];
+  const [, Content] = DIALOGS[name];
+  return (
+    <Dialog name={name} onClose={() => props.onDialogChange(undefined)}>
+      {name === 'glossary' && <PaperReference />}
+      <Content {...props} />
+    </Dialog>
+  );
+}
+
+/** The frame of a dialog. Pressing Escape, clicking outside the dialog or choosing a level closes it. */
+export function Dialog(props: { name: DialogName; onClose: () => void; children: ReactNode }): ReactNode {
+  const { name, onClose, children } = props;
+  const [title] = DIALOGS[name];
   return (
     <dialog
       ref={showModal}
       className={name}
       aria-label={title}
-      onClose={() => props.onDialogChange(undefined)}
+      onClose={onClose}
       onClick={({ target, currentTarget }) => {
         if (target === currentTarget || (target instanceof Element && target.closest('.levels a, .close') !== null))
           currentTarget.close();
@@ -68,15 +80,12 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
           <Icon name="cross" />
         </button>
       </div>
-      <div className="dialog-body">
-        {name === 'glossary' && <PaperReference />}
-        <Content {...props} />
-      </div>
+      <div className="dialog-body">{children}</div>
     </dialog>
   );
 }
 
-function LevelList({ scene, solvedLessons }: PanelProps): ReactNode {
+export function LevelList({ scene, solvedLessons }: { scene?: Scene; solvedLessons: readonly string[] }): ReactNode {
   return CHAPTERS.map(({ title, levels }) => (
     <section key={title}>
       <h2>
@@ -84,7 +93,7 @@ function LevelList({ scene, solvedLessons }: PanelProps): ReactNode {
         {levels.every(({ mutantName }) => mutantName !== undefined) && <small>one Raft rule disabled</small>}
       </h2>
       {levels.map((level) => (
-        <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
+        <a key={level.name} className={level.name === scene?.name ? 'here' : ''} href={`#${level.name}`}>
           <small>{LEVELS.indexOf(level) + 1}</small>
           <span className="grow">{level.title}</span>
           {solvedLessons.includes(level.name) && (

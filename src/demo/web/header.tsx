@@ -13,23 +13,9 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
   const showSafety = (): void => onDialogChange('safety');
   const disabledRule = mutantName === undefined ? undefined : describeRule(mutantName);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
-  const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
-      <Brand caption="simulated in your browser" />
-      <nav aria-label="Main">
-        <a className={getNavClassName('tour')} href="#tour-1">
-          Tour
-        </a>
-        <button className={getNavClassName('level')} aria-haspopup="dialog" onClick={() => onDialogChange('levels')}>
-          {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
-          {levelNumber > 0 && <span className="muted wide-only">of {LEVELS.length}</span>}
-          <Icon name="down" />
-        </button>
-        <a className={getNavClassName('free')} href={`#${FREE_PLAY_NAME}`}>
-          Free play
-        </a>
-      </nav>
+      <Navigation current={scene.kind} levelNumber={levelNumber} onShowLevels={() => onDialogChange('levels')} />
       <div className="differences">
         <small>Simulated</small>
         {disabledRule !== undefined && (
@@ -56,10 +42,34 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
   );
 }
 
+/** The logo, and the links to the three parts of the page. `levelNumber` is 0 unless a built-in level is open. */
+export function Navigation(props: { current: string; levelNumber?: number; onShowLevels: () => void }): ReactNode {
+  const { current, levelNumber = 0, onShowLevels } = props;
+  const getClassName = (part: string): string => `button quiet ${part === current ? 'current' : ''}`;
+  return (
+    <>
+      <Brand caption="simulated in your browser" />
+      <nav aria-label="Main">
+        <a className={getClassName('essay')} href="#tour-1">
+          Essay
+        </a>
+        <button className={getClassName('level')} aria-haspopup="dialog" onClick={onShowLevels}>
+          {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
+          {levelNumber > 0 && <span className="muted wide-only">of {LEVELS.length}</span>}
+          <Icon name="down" />
+        </button>
+        <a className={getClassName('free')} href={`#${FREE_PLAY_NAME}`}>
+          Free play
+        </a>
+      </nav>
+    </>
+  );
+}
+
 /** The logo, which links to the start page. */
 export function Brand({ caption }: { readonly caption: string }): ReactNode {
   return (
-    <a className="brand" href="#opening">
+    <a className="brand" href="#tour-1">
       <svg className="logo" viewBox="-10 -10 20 20" role="img" aria-label="Start page">
         {[0, 1, 2, 3, 4].map((i) => (
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />

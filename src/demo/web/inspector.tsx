@@ -154,7 +154,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
           ))}
         </div>
       )}
-      {note !== undefined && <small className="message-note">{formatText(note)}</small>}
+      {note !== undefined && <small>{formatText(note)}</small>}
     </>
   );
 }

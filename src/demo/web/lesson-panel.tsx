@@ -2,14 +2,13 @@
 import { type ReactNode, useEffect, useRef } from 'react';
 import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../lessons/lesson.ts';
-import { actsOnCluster, isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
+import { isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import type { DiagramContent } from '../lessons/diagram-content.ts';
-import { TOUR } from '../lessons/tour.ts';
 import { findForwardingNote } from './client.tsx';
-import { CHAPTERS, type PanelProps } from './dialogs.tsx';
+import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
-import { formatText, PaperReference, Paragraphs } from './prose.tsx';
+import { formatText, Paragraphs } from './prose.tsx';
 import type { Scene } from './scene.ts';
 import { DiagramSteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
@@ -39,7 +38,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     : explanation;
   const text = isDone && explanation !== '' ? solvedText : lesson.text;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
-  const hasTools = !isDiagramShown && (kind === 'free' || (kind === 'level' && !isDone));
+  const hasTools = !isDiagramShown && (kind === 'free' || !isDone);
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
@@ -62,14 +61,12 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         <div className="feedback" role="status" ref={feedbackRef}>
           {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, outcome, forwardingNote]} />}
         </div>
-        {(kind === 'opening' || lesson === TOUR[0]) && !isDiagramShown && <PaperReference />}
-        {kind === 'opening' && !isDiagramShown && <Chapters {...props} />}
       </div>
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && !isDiagramShown && (
         <div className="level-progress wide-only">
           <small>{`${LEVELS.filter(({ name }) => solvedLessons.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
-          <LevelProgressMarks {...props} levels={LEVELS} />
+          <LevelProgressMarks {...props} />
         </div>
       )}
       <div className="actions">{listButtons(props).map(renderButton)}</div>
@@ -77,14 +74,13 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   );
 }
 
-function describeScene({ kind, lesson }: Scene, diagram: DiagramContent | undefined): string {
+function describeScene({ lesson }: Scene, diagram: DiagramContent | undefined): string {
   if (diagram !== undefined)
     return diagram.violatedProperty === undefined
       ? 'Space-time diagram'
       : `Safety check failed · Raft ${diagram.violatedProperty.section}`;
   if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
-  if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
-  return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
+  return 'A simulated cluster';
 }
 
 function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
@@ -107,12 +103,12 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
  * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also shows the
  * correct choice.
  */
-function Prediction({ player, view, scene, question }: PanelProps & { question: Question }): ReactNode {
+function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isAnswerWithheld } = view;
   const isSolved = view.isSolved && !isAnswerWithheld;
   const waitingText = isAnswerWithheld
     ? 'Your teacher will reveal the answer. You can wait here, or go on.'
-    : `The answer appears ${scene.kind === 'level' ? 'when you have solved the level' : 'at the end of the run'}.`;
+    : 'The answer appears when you have solved the level.';
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
   const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
@@ -130,29 +126,13 @@ function Prediction({ player, view, scene, question }: PanelProps & { question: 
   );
 }
 
-function LevelProgressMarks({ scene, solvedLessons, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+function LevelProgressMarks({ scene, solvedLessons }: PanelProps): ReactNode {
   return (
     <span className="progress-marks">
-      {levels.map(({ name }) => (
+      {LEVELS.map(({ name }) => (
         <i key={name} className={name === scene.name ? 'here' : solvedLessons.includes(name) ? 'done' : ''} />
       ))}
     </span>
-  );
-}
-
-/** Lists the chapters. Each one links to its first unsolved level. */
-function Chapters(props: PanelProps): ReactNode {
-  const isUnsolved = ({ name }: Level): boolean => !props.solvedLessons.includes(name);
-  return (
-    <nav className="chapters" aria-label="Chapters">
-      {CHAPTERS.map(({ title, levels }, i) => (
-        <a key={title} href={`#${(levels.find(isUnsolved) ?? levels[0])?.name}`}>
-          <small>{i + 1}</small>
-          <span className="grow">{title}</span>
-          <LevelProgressMarks {...props} levels={levels} />
-        </a>
-      ))}
-    </nav>
   );
 }
 
@@ -161,31 +141,16 @@ type LessonButton = readonly [label: string, target: string | (() => unknown)];
 
 /** Returns the buttons of a scene, the main one first. */
 function listButtons({ player, view, scene, onDialogChange }: PanelProps): readonly LessonButton[] {
-  const { isSolved, isPlaying, hintCount, moveCount } = view;
+  const { isSolved, isPlaying, hintCount } = view;
   const { kind, name, lesson } = scene;
-  const names = (kind === 'tour' ? TOUR : LEVELS).map((each) => each.name);
-  const index = names.indexOf(name);
-  const [previous, next] = index === -1 ? [] : [names[index - 1], names[index + 1]];
+  const index = LEVELS.findIndex((level) => level.name === name);
+  const next = index === -1 ? undefined : LEVELS[index + 1]?.name;
   const reset: LessonButton = ['Reset', () => player.reset()];
   const undo: LessonButton = ['Undo', () => player.undo()];
   const share: LessonButton = ['Share', () => onDialogChange('share')];
   const play: LessonButton = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
-  const freePlay: LessonButton = ['Free play', FREE_PLAY_NAME];
-  if (kind === 'opening') return [['Start the tour', 'tour-1'], freePlay];
   if (kind === 'free') return [share, undo, reset];
-  if (kind === 'tour') {
-    const back: readonly LessonButton[] = previous === undefined ? [] : [['Back', previous]];
-    if (isSolved) {
-      const forwardButton: LessonButton =
-        next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
-      return [forwardButton, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
-    }
-    if (lesson.question !== undefined && (view.answer === undefined || view.isAnswerWithheld))
-      return [[view.answer === undefined ? 'Skip' : 'Next', next ?? FREE_PLAY_NAME], ...back];
-    const command = !isPlaying && moveCount === 0 ? lesson.solution.find(actsOnCluster) : undefined;
-    return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
-  }
-  const nextButton: LessonButton = next === undefined ? freePlay : ['Next level', next];
+  const nextButton: LessonButton = next === undefined ? ['Free play', FREE_PLAY_NAME] : ['Next level', next];
   if (scene.isRuleRestored === true) return [nextButton, play, reset];
   if (!isSolved) {
     const canRevealMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
@@ -201,7 +166,7 @@ function renderButton([label, target]: LessonButton, i: number): ReactNode {
   return (
     <button
       key={i}
-      className={i === 0 && label !== 'Skip' ? 'primary' : ''}
+      className={i === 0 ? 'primary' : ''}
       data-hint={label === 'Hint' || label === 'Reveal' ? '' : undefined}
       title={label === 'Reveal' ? 'Start again, and play one more move of the solution' : undefined}
       onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}

@@ -93,12 +93,9 @@ function Title(): ReactNode {
     <h2 className="logs-title">
       Logs
       <small>
-        <span className="filled-legend">filled: this server knows that the entry is committed</span>
+        filled: this server knows that the entry is committed
         <br />
-        number: term
-        <span className="commit-legend">
-          &ensp; <i className="bar" /> commitIndex
-        </span>
+        number: term &ensp; <i className="bar" /> commitIndex
       </small>
     </h2>
   );
@@ -144,6 +141,8 @@ interface RowProps {
   readonly hasStateMachines: boolean;
   readonly isSelected: boolean;
   readonly onSelect?: LogsProps['onSelect'];
+  /** Further cells at the end of the row. */
+  readonly children?: ReactNode;
 }
 
 export function Row(props: RowProps): ReactNode {
@@ -191,6 +190,7 @@ export function Row(props: RowProps): ReactNode {
           {value ?? '–'}
         </td>
       ))}
+      {props.children}
     </tr>
   );
 }

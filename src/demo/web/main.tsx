@@ -1,8 +1,11 @@
 /** Starts the page, and connects the player to the browser's URL, animation frames and input events. */
+import { flushSync } from 'react-dom';
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
+import { ESSAY } from '../lessons/essay.ts';
 import { App } from './app.tsx';
 import { isTeacherUrl, TeacherView } from './classroom.tsx';
+import { Essay } from './essay.tsx';
 import { LabView } from './lab-view.tsx';
 import { Player } from './player.ts';
 
@@ -30,6 +33,13 @@ function openCurrentUrl(): void {
   if (failureJson !== null && fragment === '') {
     player.setPlaying(false);
     root.render(<LabView failure={JSON.parse(failureJson)} />);
+    return;
+  }
+  const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
+  if (section !== undefined) {
+    player.setPlaying(false);
+    flushSync(() => root.render(<Essay initialName={section.name} />));
+    document.querySelector(`#${section.name}`)?.scrollIntoView();
     return;
   }
   root.render(<App player={player} />);

@@ -50,7 +50,7 @@ export interface PlayerView {
   readonly hintCount: number;
   /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
-  /** Whether a teacher has yet to reveal the correct answer. Until then, a tour page does not play its script. */
+  /** Whether a teacher has yet to reveal the correct answer. */
   readonly isAnswerWithheld: boolean;
   /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
@@ -103,11 +103,6 @@ export class Player {
   #queue: Promise<unknown> = Promise.resolve();
   #loadController = new AbortController();
   #findPauseReason: ReturnType<typeof watchForPause> | undefined;
-  /**
-   * The actions of a tour page that are still to be played, and the virtual time at which the current action (`actions[0]`)
-   * began.
-   */
-  #tourScript: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
   /** The lesson's events at which playback has not stopped since the last move. */
   #stopEvents: readonly string[] = [];
   #idleMs = 0;
@@ -146,16 +141,12 @@ export class Player {
 
   /**
    * Restarts the scene. If `replayWithRuleOn` has restored the Raft rule that the level disables, the rule is disabled again. The
-   * hints are kept, and so is the prediction, except on a tour page.
+   * hints are kept, and so is the prediction.
    */
   reset(): Promise<void> {
     return this.#withRun(async (_, { urlFragment }) => {
       const { scene, sharedPlaythrough } = await parseUrlFragment(urlFragment);
-      await this.#load(
-        scene,
-        sharedPlaythrough ?? EMPTY_PLAYTHROUGH,
-        scene.kind === 'tour' ? { answer: undefined } : {},
-      );
+      await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH);
     });
   }
 
@@ -164,7 +155,7 @@ export class Player {
     return this.#withRun(async (currentRun, scene) => {
       const action = parseStudentCommand(command);
       const { nowMs, isPlaying } = this.view;
-      if (!isAllowed(scene, this.view.isSolved, command))
+      if (!isAllowed(scene, command))
         throw new OxideError('bad_request', 'That command is not available in this lesson');
       if (nowMs < currentRun.preludeEndMs) {
         this.#update({ nowMs: currentRun.preludeEndMs });
@@ -194,21 +185,15 @@ export class Player {
     });
   }
 
-  /** Records the student's prediction. On a tour page, it then plays the page's script, which reveals the correct answer. */
-  predict(answer: string | undefined): Promise<void> {
-    return this.#withRun((run, { kind, lesson }) => {
-      if (this.view.answer !== undefined || this.view.isSolved || this.#tourScript !== undefined) return;
-      if (kind !== 'tour') return this.#update({ answer });
-      this.#tourScript = { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
-      this.#showLatestState(run, { answer, isPlaying: true });
+  /** Records the student's prediction. Only the first one counts. */
+  predict(answer: string): Promise<void> {
+    return this.#withRun(() => {
+      if (this.view.answer === undefined && !this.view.isSolved) this.#update({ answer });
     });
   }
 
-  /** Withholds or reveals the correct answer. A tour page that has waited for the teacher then plays its script. */
   setAnswerWithheld(isAnswerWithheld: boolean): void {
-    const wasWaiting = this.view.isAnswerWithheld && this.#tourScript !== undefined && !this.view.isSolved;
     this.#update({ isAnswerWithheld });
-    if (wasWaiting && !isAnswerWithheld) this.setPlaying(true);
   }
 
   /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */
@@ -304,7 +289,6 @@ export class Player {
       const stopMs = findStopMs();
       if (direction === -1 || stopMs !== undefined) return this.seek(stopMs ?? 0);
       this.#update({ nowMs: endMs, notice: '' });
-      if (scene.kind === 'tour' && !this.view.isSolved) return this.#advance(run, scene, SLICE_MS);
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
       this.#showLatestState(run, {
         isPlaying: false,
@@ -343,7 +327,6 @@ export class Player {
     if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
     if (nowMs + STEP_MS_MAX >= RUN_MS_MAX)
       return this.#update({ isPlaying: false, notice: 'This run has reached its time limit. Reset it to continue.' });
-    if (scene.kind === 'tour' && !isSolved) return await this.#advanceTourScript(run, scene, ms);
     if (isLevel(scene.lesson) && !isSolved)
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     let reason: string | undefined;
@@ -360,27 +343,6 @@ export class Player {
       run,
       reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
     );
-  }
-
-  async #advanceTourScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
-    if (this.#tourScript === undefined && lesson.question !== undefined)
-      return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
-    if (this.view.isAnswerWithheld) return this.#update({ isPlaying: false });
-    this.#tourScript ??= { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
-    const [action, ...actions] = this.#tourScript.actions;
-    if (action?.kind === 'runFor') {
-      const remainingMs = this.#tourScript.startMs + action.ms - run.nowMs;
-      const isDone = await run.advance(
-        Math.min(ms, remainingMs),
-        () =>
-          (action.until !== undefined && run.executor.isConditionMet(action.until)) ||
-          this.#findStop(run) !== undefined,
-      );
-      if (this.#stopAtMessage(run)) return;
-      if (!isDone && remainingMs > ms) return this.#showLatestState(run);
-    } else if (action !== undefined) await this.#perform(run, action);
-    this.#tourScript = { actions, startMs: run.nowMs };
-    this.#showLatestState(run);
   }
 
   /** Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads to. */
@@ -442,9 +404,7 @@ export class Player {
     const view = { ...this.view, ...changes };
     const { scene } = view;
     if (scene === undefined) return;
-    const { solution, question } = scene.lesson;
-    const isTourDone = this.#tourScript?.actions.length === 0 || (solution.length === 0 && question === undefined);
-    const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
+    const isSolved = view.isSolved || this.#meetsGoals(run, scene);
     const violation = run.executor.time.violation();
     const isNewViolation = violation !== undefined && view.violation === undefined;
     const shouldPause = isSolved !== view.isSolved || (isNewViolation && !runsOnAfterViolation(scene.lesson));
@@ -474,23 +434,11 @@ export class Player {
     this.#loadController = loadController;
     const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
     const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
-    // The first scene is slow to set up, because the simulator is not JIT-compiled yet. Meanwhile, the start page shows a preview
-    // of the servers starting.
-    const showPreview = (trace: Trace): void => {
-      if (scene.kind === 'opening' && this.view.scene === undefined)
-        this.#update({ ...INITIAL_RUN_STATE, scene, trace });
-    };
-    const run = await Run.start(scene, playthrough, loadController.signal, showPreview).finally(() =>
-      clearTimeout(watchdog),
-    );
+    const run = await Run.start(scene, playthrough, loadController.signal).finally(() => clearTimeout(watchdog));
     await this.#closeRun();
     this.#run = run;
     this.#stopEvents = scene.lesson.stopEvents ?? [];
     this.resetIdleTimer();
-    // On a tour page, only the page's script makes moves. If the playthrough extends beyond the setup, the script has already
-    // been played.
-    this.#tourScript =
-      scene.kind === 'tour' && playthrough.endMs > run.preludeEndMs ? { actions: [], startMs: 0 } : undefined;
     this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;
   }

@@ -43,6 +43,8 @@ export function parseStudentCommand(text: string): Action {
   return parsed.action;
 }
 
+type RunSource = Pick<Scene, 'lesson' | 'recording'>;
+
 export class Run {
   readonly executor: Executor;
   /** The student's commands that took effect, oldest first. */
@@ -61,14 +63,9 @@ export class Run {
 
   /**
    * Plays the prelude of a scene, and then the commands of `playthrough`. Rejects with the signal's reason if the signal is
-   * aborted. Before each line of the prelude, `onPreludeLine` is called with the trace so far.
+   * aborted.
    */
-  static async start(
-    scene: Scene,
-    playthrough: Playthrough,
-    signal: AbortSignal,
-    onPreludeLine: (trace: Trace) => void,
-  ): Promise<Run> {
+  static async start(scene: RunSource, playthrough: Playthrough, signal: AbortSignal): Promise<Run> {
     const setup = { engine: 'memory', ...scene.lesson } as const;
     // `isForReplay` creates the cluster without starting its servers, because the prelude or the recording starts them.
     const run = new Run(
@@ -83,7 +80,7 @@ export class Run {
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
     try {
-      await run.#replay(scene, playthrough, signal, onPreludeLine);
+      await run.#replay(scene, playthrough, signal);
       signal.throwIfAborted();
       return run;
     } catch (error) {
@@ -135,16 +132,10 @@ export class Run {
     await this.#cluster.stop();
   }
 
-  async #replay(
-    { lesson, recording }: Scene,
-    playthrough: Playthrough,
-    signal: AbortSignal,
-    onPreludeLine: (trace: Trace) => void,
-  ): Promise<void> {
+  async #replay({ lesson, recording }: RunSource, playthrough: Playthrough, signal: AbortSignal): Promise<void> {
     if (recording === undefined) {
       await startLesson(lesson, this.executor, (action, executor) => {
         signal.throwIfAborted();
-        onPreludeLine(executor.time.trace());
         return performAction(action, executor);
       });
       this.preludeEndMs = this.nowMs;

@@ -2,16 +2,15 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type RecordedRun } from '../../sim/time-travel/run-text.ts';
-import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/lesson-names.ts';
+import { NO_TASK } from '../lessons/essay.ts';
+import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../lessons/lesson-names.ts';
 import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
-import { isLevel } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
-import { LANDING_PAGE, NO_TASK, TOUR } from '../lessons/tour.ts';
 
-/** What the page shows: the start page (`opening`), a page of the tour, a level, or free play (`free`), which has no goals. */
+/** What the player shows: a level, or free play (`free`), which has no goals. */
 export interface Scene {
-  readonly kind: 'opening' | 'tour' | 'level' | 'free';
+  readonly kind: 'level' | 'free';
   /** The name under which the student's progress is stored. */
   readonly name: string;
   /** The URL fragment that opens this scene. */
@@ -81,28 +80,14 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
   };
 }
 
-/** The parts of the picture that need an introduction, each with the word by which the text of a lesson introduces it. */
-const INTRODUCED_PARTS = {
-  roles: '**followers**',
-  logs: '**entries**',
-  commitment: '**committed**',
-  fields: '`commitIndex`',
-  nextIndex: '`nextIndex`',
-  matchIndex: '`matchIndex`',
-};
-
 /**
- * Returns the parts of the picture that a scene hides, because neither its text nor an earlier one has introduced them. The
- * levels assume the logs and the fields. Free play and a teacher's level hide nothing.
+ * Returns the fields of a leader that a scene hides, because neither its text nor that of an earlier level has introduced them.
+ * Free play and a teacher's level hide nothing.
  */
 export function listHiddenParts({ kind, name }: Scene): readonly string[] {
   if (kind === 'free' || name === LINKED_LEVEL_NAME) return [];
-  const lessons: readonly LessonSetup[] = kind === 'tour' ? TOUR : LEVELS;
-  const lessonsSoFar = lessons.slice(0, lessons.findIndex((lesson) => lesson.name === name) + 1);
-  return Object.entries(INTRODUCED_PARTS)
-    .filter(([, word]) => !lessonsSoFar.some(({ text }) => text.includes(word)))
-    .map(([part]) => part)
-    .filter((part) => kind === 'tour' || part.endsWith('Index'));
+  const levelsSoFar = LEVELS.slice(0, LEVELS.findIndex((level) => level.name === name) + 1);
+  return ['nextIndex', 'matchIndex'].filter((field) => !levelsSoFar.some(({ text }) => text.includes(`\`${field}\``)));
 }
 
 /** Returns the same scene with all Raft rules enabled. */
@@ -115,9 +100,8 @@ async function findScene(urlFragment: string): Promise<Scene> {
   if (urlFragment === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson: FREE_PLAY };
   if (isLevelFragment(urlFragment))
     return { kind: 'level', name: LINKED_LEVEL_NAME, urlFragment, lesson: await parseLevelFragment(urlFragment) };
-  const lesson = urlFragment === '' ? LANDING_PAGE : LESSONS_BY_NAME.get(urlFragment);
+  const lesson = LEVELS.find(({ name }) => name === urlFragment);
   if (lesson === undefined)
     throw new OxideError('bad_request', `There is no page or level "${urlFragment.slice(0, 40)}"`);
-  const kind = isLevel(lesson) ? 'level' : lesson === LANDING_PAGE ? 'opening' : 'tour';
-  return { kind, name: lesson.name, urlFragment: lesson.name, lesson };
+  return { kind: 'level', name: lesson.name, urlFragment: lesson.name, lesson };
 }

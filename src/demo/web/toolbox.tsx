@@ -11,14 +11,14 @@ import {
 } from './tools.ts';
 
 /** Draws those tools that the scene allows. */
-export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
+export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
   const ids = frame.servers.map(({ id }) => id);
   // The order in which two servers are chosen gives the direction of their link.
   const [clickedIds, setClickedIds] = useState<readonly number[]>([]);
   const chosenIds = clickedIds.filter((id) => ids.includes(id));
   const toggle = (id: number): void =>
     setClickedIds(chosenIds.includes(id) ? chosenIds.filter((each) => each !== id) : [...chosenIds, id]);
-  const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
+  const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, command);
   const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
     actions.filter(isActionAllowed).map(({ label, command }) => (
       <button

@@ -15,13 +15,9 @@ export interface ToolAction {
   readonly key?: string | undefined;
 }
 
-/**
- * Whether a scene allows a command. A level allows only the commands in its `tools`, and a tour page allows no commands until the
- * student has finished it.
- */
-export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: string): boolean {
-  if (isLevel(lesson)) return lesson.allowedCommands.some((tool) => matchesCommand(tool, command));
-  return kind !== 'tour' || isSolved;
+/** Whether a scene allows a command. A level allows only the commands in its `tools`. */
+export function isAllowed({ lesson }: Scene, command: string): boolean {
+  return !isLevel(lesson) || lesson.allowedCommands.some((tool) => matchesCommand(tool, command));
 }
 
 /** Whether a command would heal links that have no fault. The page does not offer such a move. */
@@ -194,5 +190,5 @@ export function listOfferedCommands(view: {
     ...ids.flatMap((from) => ids.flatMap((to) => (from === to ? [] : listLinkActions(from, to)))),
     ...sides.map((side) => ({ command: createPartitionCommand(scene, ids, side) })),
   ].map(({ command }) => command);
-  return [...new Set(commands)].filter((command) => isAllowed(scene, false, command) && !healsNothing(command, frame));
+  return [...new Set(commands)].filter((command) => isAllowed(scene, command) && !healsNothing(command, frame));
 }

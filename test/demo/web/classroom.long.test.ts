@@ -1,20 +1,21 @@
 /** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
-const TOUR_PAGE_INDEX = TOUR.findIndex(({ question }) => question !== undefined);
-const TOUR_PAGE_NAME = `tour-${TOUR_PAGE_INDEX + 1}`;
-const QUESTION = defined(at(TOUR, TOUR_PAGE_INDEX).question, 'question');
+const SECTION = at(SECTIONS, 1);
+const QUESTION = defined(SECTION.question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 const VERDICT = /Your prediction was right|The answer is:/;
 
+const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
+
 async function clickChoice(student: Page, index: number): Promise<void> {
-  await student.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+  await findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
 }
 
 describe('the classroom', NEEDS_CHROMIUM, () => {
@@ -53,23 +54,32 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
     await teacher.reload();
-    await teacher.getByLabel('Question').selectOption(TOUR_PAGE_NAME);
+    await teacher.getByLabel('Question').selectOption(SECTION.name);
     const votesRegion = teacher.getByRole('region', { name: 'Votes' });
     const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
     const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
 
-    const [ann, ben] = [await openPage(TOUR_PAGE_NAME), await openPage(TOUR_PAGE_NAME)];
+    const [ann, ben] = [await openPage(SECTION.name), await openPage(SECTION.name)];
     await clickChoice(ann, 0);
     await clickChoice(ben, 1);
     await expect.poll(readVotes).toEqual(expectedVotes);
     expect(await votesRegion.innerText()).not.toContain('Correct');
+    await votesRegion.getByRole('img', { name: /^n1 follower/ }).waitFor();
 
-    // A student who comes back finds the vote, can go on, and sees no run.
+    // A student who comes back finds the vote, sees no run, and can read on.
     await ann.reload();
     await ann.getByText('Your teacher will reveal').waitFor();
-    await ann.getByRole('button', { name: 'Next', exact: true }).waitFor();
-    await ann.getByRole('button', { name: 'Play', exact: true }).waitFor();
-    expect(await ann.locator('.app').getAttribute('data-solved')).toBe('false');
+    await findSection(ann)
+      .getByRole('img', { name: /^n1 follower/ })
+      .waitFor();
+    expect(await findSection(ann).getByRole('slider').isDisabled()).toBe(true);
+    expect(await findSection(ann).innerText()).not.toContain('The shortest timeout');
+    expect(await ann.getByRole('button', { name: 'Show me' }).count()).toBe(0);
+    await ann.getByRole('heading', { name: 'What Raft guarantees' }).evaluate((title) => title.scrollIntoView());
+    await teacher.getByLabel('Question').selectOption('');
+    const lastRow = teacher.getByRole('region', { name: 'Essay' }).getByRole('listitem').last();
+    await expect.poll(() => lastRow.locator('b').innerText()).toBe('1');
+    await teacher.getByLabel('Question').selectOption(SECTION.name);
 
     // Even a browser that has forgotten its first answer cannot vote again.
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
@@ -83,13 +93,14 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
     const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
+    await votesRegion.getByRole('img', { name: /^n1 candidate/ }).waitFor();
     await ann.getByText(VERDICT).waitFor();
   });
 
   test('a passing error loses neither a vote nor a reveal, and does not blame the link', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
-    await teacher.getByLabel('Question').selectOption(TOUR_PAGE_NAME);
-    const student = await openPage(TOUR_PAGE_NAME);
+    await teacher.getByLabel('Question').selectOption(SECTION.name);
+    const student = await openPage(SECTION.name);
     await teacher.getByText('1 joined').waitFor();
     await student.route(/report\?/, (route) => route.fulfill({ status: 502 }), { times: 2 });
     await clickChoice(student, 0);
@@ -103,7 +114,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   test('a student gets the answer if the server has gone', async () => {
     await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
-    const student = await openPage(TOUR_PAGE_NAME);
+    const student = await openPage(SECTION.name);
     // A fake clock shortens the pauses between the retries.
     await student.clock.install();
     await clickChoice(student, 0);
@@ -135,7 +146,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   });
 
   test('the page makes no network request when it is opened as a local file', async () => {
-    const student = await openPage(TOUR_PAGE_NAME, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    const student = await openPage(SECTION.name, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
     await clickChoice(student, 0);
     await student.getByRole('button', { pressed: true }).first().waitFor();
     expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);

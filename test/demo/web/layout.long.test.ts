@@ -1,15 +1,14 @@
-/** Opens every scene of the built page on a laptop and on a phone, and checks what is in view. */
+/** Opens every level, and free play, of the built page on a laptop and on a phone, and checks what is in view. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { LANDING_PAGE, TOUR } from '../../../src/demo/lessons/tour.ts';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const LAPTOP = { width: 1280, height: 720 };
 const PHONE = { width: 390, height: 844 };
-const SCENES = [LANDING_PAGE, ...TOUR, ...LEVELS, { name: 'free', title: 'Free play' }];
+const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
 
 /** Defines `isInView`, which is true if nothing covers or clips the upper edge, the centre and the lower edge of an element. */
 const IS_IN_VIEW_SCRIPT = `window.isInView = (element, container = element) => {
@@ -88,21 +87,10 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       await checkLayout(scene.name);
     }
     expect(Object.fromEntries(lastParts)).toMatchObject({
-      'tour-1': '.server',
-      'tour-5': '.server',
-      'tour-6': '.logs',
-      'tour-8': '.fields',
-      'tour-12': '.fields',
       'crash-the-leader': '.fields',
       'the-consistency-check': '.leader-progress',
       free: '.leader-progress',
     });
-  });
-
-  test('the checks of a selected message open before the fields have been introduced', async () => {
-    await openScene(at(TOUR, 2));
-    await page.keyboard.press('m');
-    await page.locator('.checks').waitFor();
   });
 
   test('the key m selects the held message that a hint speaks of', async () => {
@@ -122,15 +110,6 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     }
     for (const part of ['.figure-steps', '.evidence', '.prediction'])
       expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
-  });
-
-  test('the inspector does not answer a question of the tour before the student has', async () => {
-    await openScene(at(TOUR, 12));
-    await page.keyboard.press('m');
-    await page.locator('.checks').waitFor({ state: 'attached' });
-    expect(await page.locator('.checks').isVisible()).toBe(false);
-    await page.getByRole('button', { name: 'Rejects it' }).click();
-    await page.locator('.checks').waitFor();
   });
 
   test.each(LEVELS.slice(0, 11))('$title opens on a phone with Run and a move in view', async (level) => {

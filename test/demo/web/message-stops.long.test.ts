@@ -94,9 +94,9 @@ test.each<[moves: string, expected: object]>([
   ['set x 1 via n2; deliver append to n2', { log: [{ command: 'no-op' }, { command: 'x=1' }] }],
   ['snapshot n2', { snapshot: { lastIncludedIndex: 1 } }],
 ])('"%s" shows its effect while time is paused, also in a link and after an undo', async (moves, expected) => {
-  const player = await openPlayer('tour-5');
-  await player.predict('1');
-  while (!player.view.isSolved) await playUntilPaused(player);
+  const player = await openPlayer('free');
+  while (getShownFrame(player).servers.some(({ lastApplied }) => lastApplied === 0)) await player.step(1);
+  player.setPlaying(false);
   for (const move of moves.split('; ')) await player.runCommand(move);
   expect(player.view.isPlaying).toBe(false);
   const { servers } = getShownFrame(player);

@@ -16,7 +16,7 @@ import { blockPorts } from '../../support/blocked-ports.ts';
 const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
-const { name: TOUR_PAGE_NAME, keys } = at(QUESTIONS, 0);
+const { name: SECTION_NAME, keys } = at(QUESTIONS, 0);
 const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
 const LEVEL_NAME = at(LEVELS, 0).name;
 const [ANN, BEN, TEACHER] = ['a'.repeat(32), 'b'.repeat(32), 'c'.repeat(32)];
@@ -55,19 +55,19 @@ test('serves the page with the attribute that enables classroom reports', async 
 test('counts only the first answer of each student, and remembers the solved levels', async () => {
   await getStatus(
     'PUT',
-    `report?student=${ANN}&place=${TOUR_PAGE_NAME}&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
+    `report?student=${ANN}&place=${SECTION_NAME}&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
   );
   await getStatus('PUT', `report?student=${ANN}&place=free`);
-  await getStatus('PUT', `report?student=${ANN}&place=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${SECOND_CHOICE}`);
+  await getStatus('PUT', `report?student=${ANN}&place=${LEVEL_NAME}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
   await getStatus(
     'PUT',
-    `report?student=${BEN}&place=free&answer=${TOUR_PAGE_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
+    `report?student=${BEN}&place=free&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
   );
   expect(await readSummary()).toEqual({
     studentCount: 2,
     openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
-    votes: { [TOUR_PAGE_NAME]: { [FIRST_CHOICE]: 2 } },
+    votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 2 } },
     withheldLessons: QUESTIONS.map(({ name }) => name),
     join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
   });
@@ -84,12 +84,12 @@ test.each([
 
 test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {
   const names = QUESTIONS.map(({ name }) => name);
-  expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${TOUR_PAGE_NAME}`)).toBe(403);
+  expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${SECTION_NAME}`)).toBe(403);
   expect(await put(`report?student=${ANN}&place=free`)).toEqual([]);
   await readSummary();
   expect(await put(`report?student=${ANN}&place=free`)).toEqual(names);
   expect(await put(`report?student=${TEACHER}&place=free`)).toEqual([]);
-  await readSummary(`&reveal=${TOUR_PAGE_NAME}`);
+  await readSummary(`&reveal=${SECTION_NAME}`);
   await readSummary();
   expect(await put(`report?student=${ANN}&place=free`)).toEqual(names.slice(1));
 });
@@ -118,8 +118,8 @@ test('accepts the report of a student who has done everything', async () => {
 test.each(['removed-level', '__proto__', 'constructor', '%ff%00<b>'])(
   'keeps the rest of a report that names %s',
   async (name) => {
-    const known = `solved=${LEVEL_NAME}&answer=${TOUR_PAGE_NAME}:${at(keys, 0)}`;
-    const query = `place=${name}&solved=${name}&answer=${name}:1&${known}&answer=${TOUR_PAGE_NAME}:${name}&answer=${TOUR_PAGE_NAME}`;
+    const known = `solved=${LEVEL_NAME}&answer=${SECTION_NAME}:${at(keys, 0)}`;
+    const query = `place=${name}&solved=${name}&answer=${name}:1&${known}&answer=${SECTION_NAME}:${name}&answer=${SECTION_NAME}`;
     expect(encodeReport(parseReport(new URLSearchParams(query)))).toBe(
       new URLSearchParams(`place=free&${known}`).toString(),
     );
@@ -163,14 +163,14 @@ test('accepts the host names of this machine and the configured name, and no oth
 
 test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
   const classroom = new Classroom();
-  const honestReport = { currentLesson: TOUR_PAGE_NAME, solvedLessons: [], answers: new Map() };
+  const honestReport = { currentLesson: SECTION_NAME, solvedLessons: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honestReport);
   for (let i = 0; i < STUDENTS_MAX + 50; i++)
     classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
   classroom.record(BEN, '10.0.0.2', honestReport);
   expect(classroom.summarize()).toMatchObject({
     studentCount: STUDENTS_MAX,
-    openCountByLesson: { [TOUR_PAGE_NAME]: 2 },
+    openCountByLesson: { [SECTION_NAME]: 2 },
   });
 });
 

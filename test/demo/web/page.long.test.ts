@@ -6,9 +6,9 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { writeFailurePage } from '../../../src/demo/lab/failure-page.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
+import { ESSAY, SECTIONS } from '../../../src/demo/lessons/essay.ts';
 import { createLevelFragment } from '../../../src/demo/lessons/level-link.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../lab/fixtures.ts';
@@ -29,26 +29,53 @@ run until leader n1
 # solution
 crash n1`;
 
-/** This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock. */
+/** This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock or hold its timers. */
 const PROBE_SCRIPT = `{
   const pending = new Set();
   for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
     const [realStart, realCancel] = [window[start], window[cancel]];
     window[start] = (run, ms) => {
-      const id = realStart((time) => { if (start !== 'setInterval') pending.delete(start + id); run(time); }, ms);
+      const fire = (time) => {
+        if (!pending.has(start + id)) return;
+        if (probe.isFrozen && start === 'setTimeout') return void realStart(fire, 50);
+        if (start !== 'setInterval') pending.delete(start + id);
+        run(time);
+      };
+      const id = realStart(fire, ms);
       pending.add(start + id);
       return id;
     };
     window[cancel] = (id) => { pending.delete(start + id); realCancel(id); };
   }
   const now = performance.now.bind(performance);
-  window.probe = { pending, skippedMs: 0 };
+  window.probe = { pending, skippedMs: 0, isFrozen: false };
   performance.now = () => now() + probe.skippedMs;
 }`;
+
+/** Lists what is wrong with the section at the current address on a phone, and measures everything that must not move. */
+const INSPECT_SECTION_SCRIPT = `(() => {
+  const section = document.querySelector(location.hash);
+  const parts = [...section.querySelectorAll('hgroup, .picture, figcaption, .transport, .prediction button, :scope > button')];
+  const isCut = (part, frame) => part.getBoundingClientRect().bottom > frame + 1 || part.getBoundingClientRect().top < 0;
+  const isVisible = (selector) => [...section.querySelectorAll(selector)].some((each) => each.checkVisibility());
+  const [caption, table] = ['figcaption', '.logs, .cluster'].map((selector) => section.querySelector(selector));
+  return {
+    faults: [
+      ...parts.filter((part) => isCut(part, innerHeight)).map((part) => part.textContent + ' is off the screen'),
+      ...(caption.scrollHeight > caption.clientHeight + 1 ? ['the caption overflows'] : []),
+      ...(isCut(table, caption.getBoundingClientRect().top) ? ['the picture overflows'] : []),
+      ...(document.documentElement.scrollWidth > innerWidth ? ['the page is too wide'] : []),
+    ],
+    shown: ['.server', '.timer', '.logs', '.state-machine', '.leader-progress'].filter(isVisible).join(' '),
+    positions: [document.body.offsetHeight, ...parts.map((part) => JSON.stringify(part.getBoundingClientRect()))],
+  };
+})()`;
 
 function click(page: Page, name: string | RegExp): Promise<void> {
   return page.getByRole('button', { name, exact: true }).first().click();
 }
+
+const removeMarkup = (text: string): string => text.replaceAll(/[`*]/g, '');
 
 function waitUntilSolved(page: Page): Promise<void> {
   return page.locator('.app[data-solved=true]').waitFor();
@@ -77,31 +104,77 @@ describe('the page', NEEDS_CHROMIUM, () => {
     page.on('request', (request) => request.url().startsWith('file:') || problems.push(request.url()));
     await page.addInitScript(script);
     await page.goto(target instanceof URL ? target.href : `${PAGE.href}#${target}`);
-    await page.locator('.app[aria-busy=false]').waitFor();
+    await page.locator(':is(.app, .figure)[aria-busy=false]').first().waitFor();
     return page;
   }
 
-  test('guides a student through the whole tour', async () => {
-    const page = await openPage('');
-    await click(page, 'Start the tour');
-    await page.getByLabel('Speed').selectOption('1');
-    for (const { title, question, solution, stopEvents = [] } of TOUR) {
-      await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
-      if (question !== undefined) {
-        await page
-          .locator('.prediction button')
-          .nth([...question.choices.keys()].indexOf(question.correctKey))
-          .click();
-        for (const _ of stopEvents) {
-          await page.getByText(/is about to arrive.*Run to see it/).waitFor();
-          await page.getByRole('region', { name: 'Selection' }).getByText('On delivery').waitFor();
-          await click(page, /^Run$/);
-        }
-        await page.getByText('Your prediction was right.').waitFor();
-      } else if (solution.length > 0) await click(page, /^Run/);
-      await click(page, /^(?:Next|Go to the levels)$/);
+  test('fits each section of the essay on a phone, plays it at its action, and moves nothing', async () => {
+    const page = await openPage('', { ...PHONE, viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
+    const inspect = (): Promise<{ faults: string[]; shown: string }> => page.evaluate(INSPECT_SECTION_SCRIPT);
+    const shownParts: string[] = [];
+    for (const [i, { name, title, question, action = '', caption, script, explanation }] of SECTIONS.entries()) {
+      await page.goto(`${PAGE.href}#${name}`);
+      const section = page.getByRole('region', { name: title });
+      await section.locator('.figure[aria-busy=false]').waitFor();
+      const before = await inspect();
+      expect(before.faults, title).toEqual([]);
+      shownParts.push(before.shown);
+      expect(await section.innerText()).not.toContain(removeMarkup(explanation));
+
+      // The reader takes turns at being right and at not voting.
+      const choice = question?.choices.get(question.correctKey);
+      if (choice === undefined || i % 2 === 0)
+        await section.getByRole('button', { name: choice ?? action, exact: true }).tap();
+      else await section.getByRole('button', { name: 'Show me' }).dispatchEvent('click');
+      await section.locator('[data-solved=true]').waitFor();
+      const text = await section.innerText();
+      expect(text).toContain(removeMarkup(explanation));
+      expect(text.includes('Your prediction was right.')).toBe(choice !== undefined && i % 2 === 0);
+
+      const slider = section.getByRole('slider');
+      await slider.press('Home');
+      for (const expected of [caption, ...script.flatMap((line) => line.split(' => ').slice(1))]) {
+        await expect.poll(() => section.locator('figcaption').innerText()).toBe(removeMarkup(expected));
+        expect(await inspect(), expected).toEqual(before);
+        await slider.press('ArrowRight');
+      }
     }
-    await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
+    expect(shownParts.slice(0, 12)).toEqual([
+      '.server',
+      ...Array.from({ length: 5 }, () => '.server .timer'),
+      '.logs',
+      '.logs',
+      '.logs .state-machine',
+      '.server .timer',
+      '.logs',
+      '.logs .leader-progress',
+    ]);
+
+    const { name: lastName } = at(ESSAY, ESSAY.length - 1);
+    await page.locator(`#${lastName}`).evaluate((section) => section.scrollIntoView());
+    await page.waitForURL(`**#${lastName}`);
+    expect(await page.getByRole('listitem').count()).toBe(5);
+    await page.getByRole('link', { name: 'Play level 1' }).tap();
+    await page.getByRole('heading', { name: FIRST_LEVEL.title, level: 1 }).waitFor();
+    await page.goBack();
+    await page.getByRole('link', { name: 'Switch the last rule off' }).tap();
+    await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
+  });
+
+  test('plays a figure by keyboard, draws none that is out of sight, and is idle afterwards', async () => {
+    const page = await openPage('', {}, PROBE_SCRIPT);
+    // The page's timers stand still, so that the run cannot end before the test has looked at it.
+    await page.evaluate('probe.isFrozen = true');
+    const listPending = (): Promise<string> => page.evaluate('[...probe.pending].join()');
+    await page.getByRole('button', { name: 'Crash the leader' }).press('Enter');
+    await page.getByRole('button', { name: 'Pause' }).waitFor();
+    expect(await page.locator('#tour-8 .figure').getAttribute('aria-busy')).toBe('true');
+    await expect.poll(listPending).toContain('requestAnimationFrame');
+    await page.keyboard.press('End');
+    await expect.poll(listPending).not.toContain('requestAnimationFrame');
+    await page.evaluate('probe.isFrozen = false');
+    await page.locator('#tour-1 [data-solved=true]').waitFor();
+    await expect.poll(listPending).toBe('');
   });
 
   test('lets a student solve a level by touch, remembers the solved level, and shares the run', async () => {
@@ -210,7 +283,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {
-    const page = await openPage('', {}, PROBE_SCRIPT);
+    const page = await openPage('free', {}, PROBE_SCRIPT);
     await page.getByRole('button', { name: 'Pause' }).waitFor();
     await page.evaluate('probe.skippedMs = 61_000');
     await page.getByText('Paused after a minute').waitFor();
@@ -226,12 +299,15 @@ describe('the page', NEEDS_CHROMIUM, () => {
         .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
       expect.soft(violations).toEqual([]);
     };
-    await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    for (const name of ['tour-3', 'tour-12']) {
+      await page.locator(`#${name} .prediction button`).first().click();
+      await page.locator(`#${name} [data-solved=true]`).waitFor();
+    }
     await checkAccessibility();
     await click(page, 'Levels');
     await checkAccessibility();
     await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
-    await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+    await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
     await checkAccessibility();
     await click(page, 'Diagram');
     await checkAccessibility();

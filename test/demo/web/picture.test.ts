@@ -3,6 +3,8 @@ import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { afterEach, expect, test } from 'vitest';
 import { findForwardingNote } from '../../../src/demo/web/client.tsx';
+import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
+import { recordSection } from '../../../src/demo/web/recording.ts';
 import { Cluster } from '../../../src/demo/web/cluster.tsx';
 import { Inspector } from '../../../src/demo/web/inspector.tsx';
 import type { Player } from '../../../src/demo/web/player.ts';
@@ -29,9 +31,10 @@ async function playUntil(player: Player, isDone: () => boolean): Promise<void> {
 }
 
 test('the arcs of the election timers are proportional to the time that is left', async () => {
-  const player = await openPlayer('tour-2');
-  const [frame, { trace, nowMs }] = [getFrame(player), player.view];
-  const props = { frame, trace, nowMs, selection: undefined, onSelect: () => undefined };
+  const { trace, stills } = await recordSection(at(SECTIONS, 1));
+  const { frameIndex, nowMs } = at(stills, 0);
+  const frame = at(trace, frameIndex);
+  const props = { frame, trace: [frame], nowMs };
   const html = renderToStaticMarkup(createElement(Cluster, props));
   const arcs = Array.from(html.matchAll(/class="timer"[^>]*stroke-dasharray="([\d.]+)/g), ([, arc]) => Number(arc));
   const timesLeftMs = frame.servers.map(({ electionTimer }) => (electionTimer?.deadlineMs ?? 0) - nowMs);

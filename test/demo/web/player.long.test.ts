@@ -3,7 +3,6 @@ import { afterEach, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { formatAction } from '../../../src/sim/script/action.ts';
@@ -49,17 +48,3 @@ test.each(LEVELS)(
     expect(view.violation?.text).toBe(violation?.text);
   },
 );
-
-test.each(TOUR)('the tour plays "$title" to its end', async (lesson) => {
-  const player = await openPlayer(lesson.name);
-  player.setSpeed(0.1);
-  const { endMs } = player.view;
-  if (!player.view.isSolved) await player.predict(lesson.question?.correctKey);
-  for (const event of lesson.stopEvents ?? []) {
-    await playUntilPaused(player);
-    expect(player.view).toMatchObject({ isSolved: false, stop: { event } });
-  }
-  if (!player.view.isSolved) await playUntilPaused(player);
-  expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
-  if (lesson.solution.some((line) => !actsOnCluster(line))) expect(player.view.endMs).toBeGreaterThan(endMs);
-});

@@ -3,12 +3,11 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { TOUR } from '../../../src/demo/lessons/tour.ts';
-import { IDLE_MS, type PlayerView } from '../../../src/demo/web/player.ts';
+import { IDLE_MS } from '../../../src/demo/web/player.ts';
 import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { closePlayers, openPlayer, playUntilPaused, expectLinkReopensRun } from './players.ts';
+import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
 
@@ -56,26 +55,6 @@ describe('a level', () => {
   });
 });
 
-test('the opening scene shows its servers before its setup commands have run', async () => {
-  const player = await openPlayer('no-such-page');
-  const views: PlayerView[] = [];
-  player.subscribe(() => views.push(player.view));
-  await player.open('');
-  const firstView = views.find(({ scene }) => scene !== undefined);
-  expect(firstView).toMatchObject({ isBusy: true, endMs: 0 });
-  expect(firstView?.trace.at(-1)?.servers).toHaveLength(5);
-});
-
-test('a page of the tour waits for the prediction', async () => {
-  const index = TOUR.findIndex(({ question, solution }) => question !== undefined && solution.length > 0);
-  const player = await openPlayer(`tour-${index + 1}`);
-  await playUntilPaused(player);
-  expect(player.view).toMatchObject({ isSolved: false, notice: 'Choose an answer first.' });
-  await player.predict(at(TOUR, index).question?.correctKey);
-  await playUntilPaused(player);
-  expect(player.view.isSolved).toBe(true);
-});
-
 describe('playback', () => {
   test('steps back and forth through the same points in time, and a command after a rewind discards the later history', async () => {
     const player = await openPlayer('free');
@@ -99,7 +78,7 @@ describe('playback', () => {
   });
 
   test('stops after a minute without input', async () => {
-    const player = await openPlayer('');
+    const player = await openPlayer('free');
     await player.tick(IDLE_MS - 1);
     player.resetIdleTimer();
     await player.tick(IDLE_MS - 1);
@@ -110,8 +89,6 @@ describe('playback', () => {
 });
 
 describe('a shared link', () => {
-  test('reopens the same run of the scene "", even if the link omits the scene', () => expectLinkReopensRun(''));
-
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
     const run = await decodeRun(defined(await player.share(), 'link'));

@@ -1,0 +1,170 @@
+/** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
+import { type KeyboardEvent, type ReactNode, useEffect, useEffectEvent, useRef, useState } from 'react';
+import { at } from '../../lib/assert.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import type { Section } from '../lessons/essay.ts';
+import { findLeader } from '../lessons/run-history.ts';
+import { Cluster, describeRole, getLegendLabel } from './cluster.tsx';
+import { Icon, Term, useMedia } from './glyphs.tsx';
+import { chooseColumns, findRemovedEntries } from './log-columns.ts';
+import { Heading, Row } from './logs.tsx';
+import { formatText } from './prose.tsx';
+import { type Recording, recordSection, type Still, STILL_MS } from './recording.ts';
+
+/**
+ * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the figure comes
+ * near the screen. `onEnd` is called when the reader has seen the end of the run, or has taken the slider.
+ */
+export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () => void }): ReactNode {
+  const { section, isOpen, onEnd } = props;
+  const ref = useRef<HTMLElement>(null);
+  const [recording, setRecording] = useState<Recording>();
+  const [error, setError] = useState<string>();
+  const isNear = useIsInView(ref, '30%');
+  const isWanted = isNear || isOpen;
+  useEffect(() => {
+    if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
+  }, [section, isWanted]);
+  const stills = recording?.stills ?? [];
+  const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
+  const { index, isPlaying, seek } = usePlayback(lastIndex, useIsInView(ref, '0px'), onEnd);
+  const still = stills[index];
+  const caption = error ?? still?.caption ?? section.caption;
+  const description = recording && still ? describeStill(section, recording, still) : 'Loading';
+  const marks = stills.flatMap((each, i) => (lastIndex > 0 && each.caption !== stills[i - 1]?.caption ? i : []));
+  // A still is too small a step for a key, so the arrows move from caption to caption.
+  const skip = (event: KeyboardEvent): void => {
+    const [previous = 0, next = lastIndex] = [marks.findLast((i) => i < index), marks.find((i) => i > index)];
+    if (event.key !== 'ArrowLeft' && event.key !== 'ArrowRight') return;
+    event.preventDefault();
+    seek(event.key === 'ArrowLeft' ? previous : next, false);
+  };
+  const toggle = (): void => seek(index === lastIndex ? 0 : index, !isPlaying);
+  return (
+    <figure ref={ref} className="figure" data-shows={section.shows} aria-busy={still === undefined}>
+      <div className="picture" role="img" aria-label={description}>
+        {recording && still && <Picture shows={section.shows} {...{ recording, still }} />}
+      </div>
+      <figcaption aria-live={isOpen ? 'polite' : 'off'}>{formatText(caption)}</figcaption>
+      <div className="transport">
+        <button className="quiet" disabled={lastIndex === 0} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
+          <Icon name={isPlaying ? 'pause' : index > 0 && index === lastIndex ? 'restart' : 'play'} />
+        </button>
+        <label>
+          {marks.map((i) => (
+            <i key={i} style={{ left: `${(100 * i) / lastIndex}%` }}>
+              {/\((\w)\)\*/.exec(at(stills, i).caption)?.[1] ?? '·'}
+            </i>
+          ))}
+          <input
+            type="range"
+            aria-label="Time"
+            aria-valuetext={caption.replaceAll(/[`*]/g, '')}
+            disabled={lastIndex === 0}
+            max={lastIndex}
+            value={index}
+            onChange={({ target }) => seek(target.valueAsNumber, false)}
+            onKeyDown={skip}
+          />
+        </label>
+      </div>
+    </figure>
+  );
+}
+
+/** Whether an element is within `rootMargin` of the screen. */
+export function useIsInView(ref: { readonly current: Element | null }, rootMargin: string): boolean {
+  const [isInView, setInView] = useState(false);
+  useEffect(() => {
+    const observer = new IntersectionObserver((all) => setInView(all.at(-1)?.isIntersecting === true), { rootMargin });
+    if (ref.current !== null) observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, [ref, rootMargin]);
+  return isInView;
+}
+
+/**
+ * Counts from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. The position follows
+ * the real clock, so scrolling does not change a run, and a figure that is out of view needs only one timer, for its end.
+ */
+function usePlayback(lastIndex: number, isInView: boolean, onEnd: (() => void) | undefined) {
+  const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
+  const [{ index, startMs }, setPosition] = useState<{ index: number; startMs?: number | undefined }>({ index: 0 });
+  const seek = (newIndex: number, shouldPlay: boolean): void => {
+    setPosition({ index: newIndex, startMs: shouldPlay ? performance.now() - newIndex * STILL_MS : undefined });
+    if (!shouldPlay && lastIndex > 0) onEnd?.();
+  };
+  const begin = useEffectEvent(() =>
+    seek(prefersReducedMotion ? lastIndex : 0, !prefersReducedMotion && lastIndex > 0),
+  );
+  useEffect(() => begin(), [lastIndex]);
+  const end = useEffectEvent(() => seek(lastIndex, false));
+  useEffect(() => {
+    if (startMs === undefined) return undefined;
+    const draw = (): void => {
+      const position = { startMs, index: Math.floor((performance.now() - startMs) / STILL_MS) };
+      setPosition((old) => (old.startMs === startMs ? position : old));
+      frameId = requestAnimationFrame(draw);
+    };
+    let frameId = isInView ? requestAnimationFrame(draw) : 0;
+    const timer = setTimeout(end, startMs + lastIndex * STILL_MS - performance.now());
+    return () => {
+      cancelAnimationFrame(frameId);
+      clearTimeout(timer);
+    };
+  }, [startMs, lastIndex, isInView]);
+  return { index: Math.min(index, lastIndex), isPlaying: startMs !== undefined, seek };
+}
+
+/** Draws the ring or the logs, with only the parts that the section shows. */
+function Picture(props: { shows: string; recording: Recording; still: Still }): ReactNode {
+  const { shows, recording, still } = props;
+  const { trace, stills } = recording;
+  const frame = at(trace, still.frameIndex);
+  if (shows.includes('ring')) {
+    const pending = frame.pending.filter(({ message, status }) => shows.includes(message.rpc) && status !== 'lost');
+    // The ring prints `faults` below a role. No server in a ring has any, so that line is free for the votes.
+    const servers = frame.servers.map((each) =>
+      each.role === 'candidate' && shows.includes('Vote') ? { ...each, faults: [`votes: ${each.votes.length}`] } : each,
+    );
+    return <Cluster trace={trace} frame={{ ...frame, servers, pending }} nowMs={still.nowMs} />;
+  }
+  const columns = chooseColumns(at(trace, trace.length - 1).servers, [], 3);
+  const table = { columns, hasStateMachines: shows.includes('stateMachine'), leader: findLeader(frame) };
+  // The logs show no messages, so each row names the latest reply of its server to the RPC that the section is about.
+  const replies = trace
+    .slice(at(stills, 0).frameIndex + 1, still.frameIndex + 1)
+    .flatMap(({ sent }) => sent.filter(({ rpc, kind }) => kind !== 'request' && shows.includes(rpc)));
+  const allRemovedEntries = findRemovedEntries(trace, still.frameIndex);
+  const rows = frame.servers.map((server) => {
+    const reply = replies.findLast(({ from, term }) => from === server.id && term === server.currentTerm);
+    const mark = reply && `${reply.kind === 'accepted' ? '✓' : '✕'} ${getLegendLabel(reply)}`;
+    const removedEntries = allRemovedEntries.filter((each) => each.server === server.id);
+    return (
+      <Row key={server.id} {...{ ...table, server, removedEntries }} isSelected={false} incomingEntries={[]}>
+        <td className="status">
+          <div className={reply?.kind}>{mark ?? describeRole(server)}</div>
+          <Term term={server.currentTerm} />
+        </td>
+      </Row>
+    );
+  });
+  return (
+    <table className="logs">
+      <Heading {...table} />
+      <tbody>{rows}</tbody>
+    </table>
+  );
+}
+
+/** Gives a screen reader the facts that the picture shows. */
+function describeStill({ shows }: Section, { trace }: Recording, { frameIndex, nowMs }: Still): string {
+  const facts = at(trace, frameIndex).servers.map(({ electionTimer: timer, log, ...server }) => [
+    `n${server.id} ${server.status === 'crashed' ? 'crashed' : server.role}`,
+    shows.includes('terms') && `term ${server.currentTerm}`,
+    shows.includes('timers') && timer !== undefined && `${Math.round(timer.deadlineMs - nowMs)} ms left`,
+    shows.includes('logs') && `log: ${log.map((each) => `${each.command} of term ${each.term}`).join(', ') || 'empty'}`,
+    shows.includes('commitment') && `knows of ${server.commitIndex} committed`,
+  ]);
+  return facts.map((each) => each.filter(Boolean).join(', ')).join('. ');
+}
