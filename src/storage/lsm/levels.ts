@@ -4,6 +4,7 @@
  * key's newer versions are in the lower-numbered levels.
  */
 import { assert, at } from '../../lib/assert.ts';
+import { findLowerBound } from '../../lib/binary-search.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
 
@@ -63,7 +64,7 @@ export function* iterateTables(levels: Levels): IterableIterator<LevelTable> {
 
 /** Finds the only table of a sorted level (any level but 0) that may contain `key`. */
 export function findTable(tables: readonly LevelTable[], key: string): LevelTable | undefined {
-  const table = tables[findLowerBound(tables, key)];
+  const table = tables[findTableIndex(tables, key)];
   return table !== undefined && table.meta.firstKey <= key ? table : undefined;
 }
 
@@ -83,23 +84,16 @@ export function findTablesInRange(
 ): readonly LevelTable[] {
   if (level === 0)
     return tables.filter(({ meta }) => meta.lastKey >= start && (end === undefined || meta.firstKey < end));
-  const startIndex = findLowerBound(tables, start);
-  let endIndex = end === undefined ? tables.length : findLowerBound(tables, end);
+  const startIndex = findTableIndex(tables, start);
+  let endIndex = end === undefined ? tables.length : findTableIndex(tables, end);
   // The table that contains `end` may also contain keys before it.
   if (end !== undefined && endIndex < tables.length && at(tables, endIndex).meta.firstKey < end) endIndex += 1;
   return tables.slice(startIndex, endIndex);
 }
 
 /** Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if none is. */
-function findLowerBound(tables: readonly LevelTable[], key: string): number {
-  let low = 0;
-  let high = tables.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (at(tables, middle).meta.lastKey < key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+function findTableIndex(tables: readonly LevelTable[], key: string): number {
+  return findLowerBound(tables, ({ meta }) => meta.lastKey < key);
 }
 
 /** Returns the first and the last key of `tables`, which must not be empty. */
