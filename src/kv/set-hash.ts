@@ -4,6 +4,7 @@
  * equal hashes, and different sets collide with a probability of 2^-64. The hash detects bugs, and does not protect against
  * values that were chosen to collide.
  */
+import { formatHex32 } from '../lib/bytes.ts';
 import type { Version } from '../storage/version-engine.ts';
 
 export class SetHash {
@@ -177,8 +178,4 @@ function finalizeLane(lane: number): number {
   h ^= h >>> 13;
   h = Math.imul(h, 0xc2b2ae35);
   return h ^ (h >>> 16);
-}
-
-function formatHex32(lane: number): string {
-  return (lane >>> 0).toString(16).padStart(8, '0');
 }

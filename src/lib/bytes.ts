@@ -154,6 +154,11 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return joined;
 }
 
+/** Formats 32 bits, such as a checksum, as eight hexadecimal digits. */
+export function formatHex32(value: number): string {
+  return (value >>> 0).toString(16).padStart(8, '0');
+}
+
 export function createView(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

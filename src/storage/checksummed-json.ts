@@ -4,13 +4,12 @@
  *
  * `{"format":6,…,"crc32":"1a2b3c4d"}`
  */
-import { toLatin1, decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
+import { toLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
 import { OtherFormatError, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
-import { formatHex32 } from './wal/record.ts';
 
 export const JSON_FILE_FORMAT = 6;
 const TRAILER_PATTERN = /^,"crc32":"([0-9a-f]{8})"\}\n$/;

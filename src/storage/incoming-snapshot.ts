@@ -7,10 +7,10 @@
  *   snapshots/incoming-<index>-<term>-<bytes>-<crc32 of all bytes>.part
  */
 import { assert, defined } from '../lib/assert.ts';
+import { formatHex32 } from '../lib/bytes.ts';
 import { StorageError } from '../lib/errors.ts';
 import { type IncomingCheckpoint, type SnapshotIdentity, formatIncomingPrefix, sliceNewBytes } from './checkpoint.ts';
 import type { File, FileSystem } from './fs.ts';
-import { formatHex32 } from './wal/record.ts';
 import { type SnapshotFields, SnapshotFile, type VerifyResult } from './snapshot-file.ts';
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';

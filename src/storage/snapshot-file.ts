@@ -11,12 +11,11 @@
  */
 import { describeNewerFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
-import { concatBytes, decodeUtf8, isAscii, readLatin1 } from '../lib/bytes.ts';
+import { concatBytes, decodeUtf8, isAscii, readLatin1, formatHex32 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError, SnapshotDamageError, StorageError } from '../lib/errors.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../lib/validate.ts';
 import type { File } from './fs.ts';
-import { formatHex32 } from './wal/record.ts';
 
 /** The fields that every header has. */
 interface SnapshotMeta {

@@ -1,4 +1,5 @@
 /** A running hash over all events of a run. Identical runs have the same hash. */
+import { formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import type { HostResult } from './host.ts';
 
@@ -29,7 +30,7 @@ export class RunHash {
 
   /** Returns the hash as sixteen hexadecimal digits. */
   toHex(): string {
-    return hex32(this.#a) + hex32(this.#b);
+    return formatHex32(this.#a) + formatHex32(this.#b);
   }
 
   #addWord(word: number): void {
@@ -39,10 +40,6 @@ export class RunHash {
     this.#b = Math.imul((this.#b ^ word) + this.#a, 0xc2b2ae35);
     this.#b ^= this.#b >>> 15;
   }
-}
-
-function hex32(lane: number): string {
-  return (lane >>> 0).toString(16).padStart(8, '0');
 }
 
 /** Adds the result of a host call to the hash. */

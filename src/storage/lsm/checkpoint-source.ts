@@ -4,10 +4,10 @@
  * it is compared with the checksum from that verification.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
+import { formatHex32 } from '../../lib/bytes.ts';
 import { DiskDamageError, SnapshotDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
 import type { File } from '../fs.ts';
-import { formatHex32 } from '../wal/record.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
 import { crc32 } from '../checksum.ts';
 import { type StreamFile, encodeHeader, listStreamFiles, computeStreamChecksum } from './checkpoint-stream.ts';

@@ -13,13 +13,12 @@
  */
 import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
-import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
+import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
 import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
 import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
-import { formatHex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';

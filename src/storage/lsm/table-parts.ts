@@ -1,9 +1,8 @@
 /** Reads a table's footer, and validates its index and its properties. */
 import { describeNewerFormat } from '../files.ts';
-import { equalBytes, readUint64, createView } from '../../lib/bytes.ts';
+import { equalBytes, readUint64, createView, formatHex32 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
-import { formatHex32 } from '../wal/record.ts';
 import { type BlockHandle, computeBlockChecksum, createDamageError, createCorruptionError } from './block.ts';
 import type { TableProperties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';

@@ -3,10 +3,10 @@
  * used, and can be released and read again. Data blocks are checked when they are read into the shared cache.
  */
 import { assert, at } from '../../lib/assert.ts';
+import { formatHex32 } from '../../lib/bytes.ts';
 import { getExhaustedResource } from '../../lib/errors.ts';
 import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { formatHex32 } from '../wal/record.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { type BlockCache, CachedTableBlocks } from './block-cache.ts';

@@ -12,6 +12,7 @@
  * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
  */
 import { assert } from '../../lib/assert.ts';
+import { formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 
 export const RECORD_HEADER_BYTES = 13;
@@ -102,11 +103,6 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
 /** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
 export function peekRecord(view: DataView, offset: number): { readonly length: number; readonly syncedOffset: number } {
   return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 9, true) };
-}
-
-/** Formats a checksum as eight hexadecimal digits. */
-export function formatHex32(value: number): string {
-  return value.toString(16).padStart(8, '0');
 }
 
 const checksumPrefix = new Uint8Array(12);

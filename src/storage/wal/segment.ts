@@ -13,9 +13,9 @@
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */
 import { describeNewerFormat } from '../files.ts';
-import { equalBytes, createView } from '../../lib/bytes.ts';
+import { equalBytes, createView, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, formatHex32, peekRecord } from './record.ts';
+import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
 const SEGMENT_FORMAT = 2;

@@ -1,13 +1,13 @@
 /** Tests that the manifest returns exactly the edits that were appended, or reports what is wrong. */
 import { beforeAll, describe, expect, test } from 'vitest';
-import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { encodeUtf8, formatHex32 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { CURRENT_FILE_NAME } from '../../../src/storage/lsm/manifest.ts';
 import { EMPTY_STATE, createFullEdit, formatEdit, parseEdit } from '../../../src/storage/lsm/tree-state.ts';
-import { RecordEncoder, formatHex32 } from '../../../src/storage/wal/record.ts';
+import { RecordEncoder } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
 import { DIRECTORY } from './lsm-support.ts';
 import { STATES, countEdits, createEdit, createEmptyDisk, openManifest, readState } from './manifest-support.ts';
