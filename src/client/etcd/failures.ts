@@ -1,14 +1,12 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
-import type { RejectionReason } from '../../kv/operation.ts';
+import { type RejectionReason, REJECTION_REASONS } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
 import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
 const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
-  Object.keys(ETCD_ERROR_BY_REASON)
-    .filter((name): name is RejectionReason => name in ETCD_ERROR_BY_REASON)
-    .map((reason) => [ETCD_ERROR_BY_REASON[reason].message, reason]),
+  REJECTION_REASONS.map((reason) => [ETCD_ERROR_BY_REASON[reason].message, reason]),
 );
 
 interface KnownError {
