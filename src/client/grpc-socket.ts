@@ -73,7 +73,7 @@ export class GrpcSocket {
       this.close(wasResetByServer ? new Error(this.#hangUpMessage, { cause: error }) : error);
     };
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
-    this.#socket = dial(address, certificates, onReady, onError).socket;
+    this.#socket = dial(address, certificates, onReady, onError);
     this.#socket.once('close', () => this.handleHangUp());
     this.#armTimeout('no connection');
   }

@@ -2,7 +2,7 @@
 import { unreachable } from '../lib/assert.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
-import type { OperationResult, QueryResult, RejectionReason } from '../kv/operation.ts';
+import type { OperationRejection, OperationResult, QueryResult, RejectionReason } from '../kv/operation.ts';
 import { LIMITS } from './protocol.ts';
 
 /** The rejections that have a more specific error code than `bad_request`. */
@@ -26,11 +26,7 @@ export function createRejectionError(result: QueryResult | OperationResult, acti
   );
 }
 
-function describeRejection({
-  reason,
-  revision,
-  compactedRevision,
-}: Extract<QueryResult, { kind: 'rejected' }>): string {
+function describeRejection({ reason, revision, compactedRevision }: OperationRejection): string {
   switch (reason) {
     case 'compacted':
       return `history before revision ${compactedRevision} was compacted, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;

@@ -91,16 +91,8 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
 /** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends Error {}
 
-/** A connection to a node. The connection does not keep the process alive. */
-interface DialledSocket {
-  /** The socket for application data. With TLS, this is the TLS socket. */
-  readonly socket: Socket;
-  /** Closes the connection with a TCP reset, so that the other end does not treat it as half-closed. */
-  readonly reset: () => void;
-}
-
 /**
- * Connects to a node.
+ * Connects to a node, and returns the socket for application data. The connection does not keep the process alive.
  *
  * @param certificates undefined to connect without TLS
  * @param onReady called once, when the other end is authenticated. Nothing may be written before that.
@@ -111,7 +103,7 @@ export function dial(
   certificates: Certificates | undefined,
   onReady: () => void,
   onError: (error: Error) => void,
-): DialledSocket {
+): Socket {
   const { host } = address;
   const tcpSocket = connect({ ...address, noDelay: true, keepAlive: true });
   // SNI does not allow IP addresses. `ALPNProtocols` is set because Go servers speak HTTP/2 only if the client offers it.
@@ -124,7 +116,7 @@ export function dial(
     layer.unref();
     layer.on('error', (error) => onError(explainTlsError(error, certificates)));
   }
-  return { socket, reset: () => void tcpSocket.resetAndDestroy() };
+  return socket;
 }
 
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {

@@ -86,10 +86,7 @@ export interface Method<Req, Res> {
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
-export function isLongLived({
-  isStream,
-  mayBlockIndefinitely,
-}: Pick<Method<unknown, unknown>, 'isStream' | 'mayBlockIndefinitely'>): boolean {
+export function isLongLived({ isStream, mayBlockIndefinitely }: Method<unknown, unknown>): boolean {
   return isStream || mayBlockIndefinitely === true;
 }
 
