@@ -55,12 +55,6 @@ const SNAPSHOTS_NAME = 'snapshots';
  */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
-export interface DataDirectory extends NodeIdentity {
-  readonly path: string;
-  /** Whether this call created the directory. */
-  readonly isNew: boolean;
-}
-
 /**
  * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An existing
  * `node.json` is never overwritten.
@@ -69,7 +63,7 @@ export interface DataDirectory extends NodeIdentity {
  * `node.json`
  * @throws CorruptionError if `node.json` is damaged
  */
-export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
+export function openDataDirectory(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path } = options;
   if (fs.exists(path)) checkIsDataDirectory(fs, path);
   fs.makeDirectory(path);
@@ -80,7 +74,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
   fs.makeDirectory(`${path}/${SNAPSHOTS_NAME}`);
   // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before syncing.
   fs.syncDirectory(path);
-  return { ...identity, path, isNew: storedIdentity === undefined };
+  return identity;
 }
 
 /**

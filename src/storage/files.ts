@@ -84,7 +84,7 @@ export function* replaceInSteps(
 }
 
 /** Removes an unfinished file. Errors are ignored, so that they do not hide the error that interrupted the write. */
-function discardUnfinishedFile(fs: FileSystem, file: File, path: string): void {
+export function discardUnfinishedFile(fs: FileSystem, file: Pick<File, 'close'>, path: string): void {
   try {
     file.close();
     fs.remove(path);

@@ -1,14 +1,14 @@
 /** Scenarios for the data directory and its metadata files, node.json and peers.json. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
-import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
+import { readIdentity, type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';
 
 const PATH = 'srv/node';
 const LOCK = 'LOCK.7.local.0a1b2c3d.host';
 
-function open(fs: FileSystem, dataDirectoryId = 'set by restart'): DataDirectory {
+function open(fs: FileSystem, dataDirectoryId = 'set by restart'): NodeIdentity {
   return openDataDirectory({
     fs,
     path: PATH,
@@ -25,16 +25,12 @@ function checkNoLeftoverFiles(fs: FileSystem): void {
   if (other !== undefined) throw new Violation(`"${other}" is left over`);
 }
 
-/**
- * Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the directory id, which
- * is the id that the directory got when it was created.
- */
+/** Opens the directory, creating it if needed. Returns the id that the directory got when it was created. */
 function recoverDirectory(fs: FileSystem): string {
   const storedDirectoryId = fs.exists(PATH) ? readIdentity(fs, PATH)?.dataDirectoryId : undefined;
-  const directory = open(fs);
-  const { dataDirectoryId, isNew } = directory;
-  if (isNew !== (storedDirectoryId === undefined))
-    throw new Violation('`isNew` does not say whether the directory was created');
+  const { dataDirectoryId } = open(fs);
+  if (dataDirectoryId !== (storedDirectoryId ?? 'set by restart'))
+    throw new Violation('the directory id is neither the stored one nor a new one');
   checkNoLeftoverFiles(fs);
   return dataDirectoryId;
 }

@@ -3,7 +3,7 @@ import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
-import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
+import { type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
@@ -136,7 +136,7 @@ function createLsmTarget(name: string, pattern: RegExp, batchCount: number, vers
   };
 }
 
-function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
+function openDirectory(fs: FileSystem, cluster: string): NodeIdentity {
   return openDataDirectory({
     fs,
     path: DIRECTORY,
@@ -152,7 +152,7 @@ function createIdentityTarget(): FlipTarget {
   openDirectory(fs, cluster);
   const recover = (disk: FileSystem): string => {
     const directory = openDirectory(disk, cluster);
-    return `${directory.cluster} ${directory.dataDirectoryId} ${directory.isNew}`;
+    return `${directory.cluster} ${directory.dataDirectoryId}`;
   };
   const path = `${DIRECTORY}/node.json`;
   return {

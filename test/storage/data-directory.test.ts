@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { readIdentity, type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
+import { readIdentity, type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { DataDirectoryOptions } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
@@ -17,7 +17,7 @@ import { failNthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
 
-function open(fs: FileSystem, overrides: Partial<DataDirectoryOptions> = {}): DataDirectory {
+function open(fs: FileSystem, overrides: Partial<DataDirectoryOptions> = {}): NodeIdentity {
   return openDataDirectory({
     fs,
     path: PATH,
@@ -43,7 +43,7 @@ describe('DataDirectory', () => {
   test('open() durably creates the directory, its parents and its subdirectories', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
-    expect(directory).toMatchObject({ path: PATH, cluster: 'demo', dataDirectoryId: 'first', isNew: true });
+    expect(directory).toMatchObject({ cluster: 'demo', dataDirectoryId: 'first' });
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
@@ -67,22 +67,22 @@ describe('DataDirectory', () => {
     fs.makeDirectory('/var/data');
     fs.intercept = (call) =>
       call.kind === 'syncDirectory' && call.path === '/var' ? { kind: 'error', errno: 'EACCES' } : undefined;
-    expect(open(fs).isNew).toBe(true);
+    expect(open(fs).dataDirectoryId).toBe('first');
   });
 
   test('open() keeps the data directory id when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const reopened = open(fs, { createDirectoryId: () => expect.fail('open() generated a second data directory id') });
-    expect(reopened).toMatchObject({ cluster: 'demo', dataDirectoryId: 'first', isNew: false });
+    expect(reopened).toMatchObject({ cluster: 'demo', dataDirectoryId: 'first' });
   });
 
   test('open() works on the real file system', () => {
     const root = mkdtempSync(`${tmpdir()}/oxide-kv-directory-`);
     const fs = new NodeFileSystem();
     const path = `${root}/a/b`;
-    expect(open(fs, { path }).isNew).toBe(true);
-    expect(open(fs, { path }).isNew).toBe(false);
+    expect(open(fs, { path }).dataDirectoryId).toBe('first');
+    expect(open(fs, { path, createDirectoryId: () => 'second' }).dataDirectoryId).toBe('first');
     expect(fs.list(path)).toEqual(['node.json', 'snapshots', 'wal']);
     rmSync(root, { recursive: true });
   });
@@ -174,7 +174,7 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory(`${PATH}/lost+found`);
     fs.overwriteFile(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
-    expect(open(fs).isNew).toBe(true);
+    expect(open(fs).dataDirectoryId).toBe('first');
   });
 
   test('open() detects a single flipped bit in node.json, and changes nothing', () => {

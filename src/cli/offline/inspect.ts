@@ -2,12 +2,10 @@
  * Reports the contents of a node's data directory, file by file, without taking a lock or changing a byte. It also works while a
  * node runs on the directory. In that case, only data that were already durable are certain to be in the report.
  */
-import type { Config } from '../../raft/membership.ts';
-import { decodeConfig, describeConfig } from '../../raft/membership.ts';
+import { type Config, decodeConfig, describeConfig } from '../../raft/membership.ts';
 import { readIdentity } from '../../storage/data-directory.ts';
 import { readFileSize } from '../../storage/files.ts';
-import type { FileSystem } from '../../storage/fs.ts';
-import { NodeFileSystem } from '../../storage/fs.ts';
+import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
 import { PEERS_FILE_VALIDATOR } from '../../node/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/corruption-alarm.ts';

@@ -8,10 +8,16 @@
  *   lsm/incoming-…                       a checkpoint that is being received (incoming-files.ts)
  */
 import { assert } from '../../lib/assert.ts';
-import type { Checkpoint, CheckpointStore, CheckpointWriter, IncomingCheckpoint } from '../checkpoint.ts';
 import { getParentPath, removeQuietly } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
-import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
+import {
+  type IncomingCheckpoint,
+  type CheckpointWriter,
+  type CheckpointStore,
+  type Checkpoint,
+  type SnapshotIdentity,
+  isSameIdentity,
+} from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
 import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingLsmCheckpoint, discardIncomingFiles } from './incoming-tables.ts';

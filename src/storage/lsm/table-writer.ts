@@ -31,7 +31,7 @@
 import { assert } from '../../lib/assert.ts';
 import { fromLatin1, writeUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
-import { readFreeBytes, removeQuietly } from '../files.ts';
+import { readFreeBytes, removeQuietly, discardUnfinishedFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -216,12 +216,7 @@ export class TableFileWriter {
   abort(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    try {
-      this.#output.close();
-      this.#options.fs.remove(this.#path);
-    } catch {
-      // This error must not hide the one that caused the abort. The next start removes the orphan.
-    }
+    discardUnfinishedFile(this.#options.fs, this.#output, this.#path);
   }
 
   #endBlock(lastVersion: Version): void {

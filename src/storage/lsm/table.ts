@@ -20,8 +20,7 @@ import {
   verifyAndStripTrailer,
 } from './block.ts';
 import { isValidFilter, mayContain } from './bloom.ts';
-import type { Run, TableMeta } from './table-format.ts';
-import { PROPERTIES_CODEC, PropertiesCollector, getTablePath } from './table-format.ts';
+import { type TableMeta, type Run, PROPERTIES_CODEC, PropertiesCollector, getTablePath } from './table-format.ts';
 import { checkHandles, checkProperties, readFooter } from './table-parts.ts';
 import { TableIndex } from './table-index.ts';
 

@@ -9,6 +9,7 @@ import { getParentPath, readFile, replaceFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { rewriteAndTruncate, listSegmentNumbers } from './recovery.ts';
 import {
+  type WalRecord,
   SEARCH_BYTES_MAX,
   SEGMENT_HEADER_BYTES,
   decodeSegmentHeader,
@@ -18,7 +19,6 @@ import {
   scanSegment,
   formatSegmentName,
 } from './segment.ts';
-import type { WalRecord } from './segment.ts';
 
 /** At most this many damaged segments are kept for manual inspection. The oldest are deleted first. */
 const QUARANTINED_FILES_MAX = 8;

@@ -14,10 +14,8 @@ import { StorageError, getErrorMessage, runWithoutRetry } from '../../lib/errors
 import { syncDirectoryOrFail, withFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
-import { recoverLog } from './recovery.ts';
-import type { SegmentFile, WalTruncation } from './recovery.ts';
-import { SEGMENT_HEADER_BYTES, encodeSegmentHeader, formatSegmentName } from './segment.ts';
-import type { WalRecord } from './segment.ts';
+import { type WalTruncation, type SegmentFile, recoverLog } from './recovery.ts';
+import { type WalRecord, SEGMENT_HEADER_BYTES, encodeSegmentHeader, formatSegmentName } from './segment.ts';
 
 /** At this size the caller should roll to a new segment. */
 const SEGMENT_BYTES_MAX: number = 16 * 1024 * 1024;
