@@ -2,8 +2,9 @@
 import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
 import { SharedHardwareFaults } from '../src/cluster/hardware.ts';
 import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
-import { runCompactionToEnd } from '../src/storage/lsm/compaction.ts';
+import { runToEnd } from '../src/lib/run-to-end.ts';
+import { runCompaction } from '../src/storage/lsm/compaction.ts';
 import type { CompactionResult } from '../src/storage/lsm/table-format.ts';
 
 export default ({ job, diskFaults }: CompactionTask): CompactionResult =>
-  runCompactionToEnd(new FaultyFileSystem(new SharedHardwareFaults(diskFaults)), job);
+  runToEnd(runCompaction(new FaultyFileSystem(new SharedHardwareFaults(diskFaults)), job));

@@ -58,10 +58,3 @@ export class WorkMeter {
     this.#progressAtWork = this.work + WORK_PER_PROGRESS_CALL;
   }
 }
-
-export function runToEnd<T>(steps: Steps<T>): T {
-  for (;;) {
-    const { done, value } = steps.next();
-    if (done === true) return value;
-  }
-}

@@ -1,6 +1,7 @@
 /** Reads and durably replaces whole files. */
 import { decodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError, getExhaustedResource } from '../lib/errors.ts';
+import { runToEnd } from '../lib/run-to-end.ts';
 import type { File, FileSystem } from './fs.ts';
 
 /** The name suffix of unfinished files. A node may remove such files whenever it starts. */
@@ -44,8 +45,7 @@ const SYNC_INTERVAL_BYTES = 1024 * 1024;
  * durable on return.
  */
 export function replaceFile(fs: FileSystem, directory: string, name: string, chunks: Iterable<Uint8Array>): void {
-  const steps = replaceInSteps(fs, directory, name, chunks);
-  while (steps.next().done !== true);
+  runToEnd(replaceInSteps(fs, directory, name, chunks));
 }
 
 /** Works like {@link replaceFile}, but writes one chunk per step. The first step only creates the temporary file. */

@@ -10,9 +10,9 @@ import {
   createPut,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { runToEnd } from '../../src/kv/work-meter.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
+import { runToEnd } from '../../src/lib/run-to-end.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';

@@ -1,10 +1,10 @@
 /** Tests that a watch receives exactly the changes that happened, even across compactions and snapshot restores. */
+import { runToEnd } from '../../src/lib/run-to-end.ts';
 import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Change, type Operation, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { runToEnd } from '../../src/kv/work-meter.ts';
 import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';

@@ -8,8 +8,8 @@ import {
   type RangeQuery,
   createPut,
 } from '../../src/kv/operation.ts';
-import { runToEnd } from '../../src/kv/work-meter.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
+import { runToEnd } from '../../src/lib/run-to-end.ts';
 import type { Watch, WatchRequest } from '../../src/net/protocol.ts';
 import { Watches } from '../../src/node/watches.ts';
 import { ENGINES, K_PREFIX, Replica, deleteRange, readRange, txn } from './budget-fixture.ts';

@@ -6,6 +6,7 @@
 import { getPrefixEnd } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
+import { runToEnd } from '../../lib/run-to-end.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { openStore } from '../../storage/open-store.ts';
@@ -76,21 +77,16 @@ interface LogEntries extends Pick<StoredKeyValues, 'damage'> {
 
 function readEntries(fs: FileSystem, path: string): LogEntries {
   const findings = new Findings();
-  const inspection = inspectLog(fs, path, findings);
-  for (;;) {
-    const step = inspection.next();
-    if (step.done !== true) continue;
-    const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
-    if (unreadableFinding !== undefined)
-      throw new StorageError(`Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`);
-    const [firstFinding] = findings.list;
-    const { entries, hardState } = step.value.replay;
-    return {
-      entries,
-      commitIndex: hardState.commit,
-      damage: firstFinding && `${firstFinding.file}: ${firstFinding.message}`,
-    };
-  }
+  const { entries, hardState } = runToEnd(inspectLog(fs, path, findings)).replay;
+  const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
+  if (unreadableFinding !== undefined)
+    throw new StorageError(`Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`);
+  const [firstFinding] = findings.list;
+  return {
+    entries,
+    commitIndex: hardState.commit,
+    damage: firstFinding && `${firstFinding.file}: ${firstFinding.message}`,
+  };
 }
 
 function applyAll(machine: Readonly<StateMachine>, { entries, damage }: LogEntries): void {

@@ -54,12 +54,3 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
     for (const table of tables) table.close();
   }
 }
-
-/** Runs {@link runCompaction} to its end without pausing, as a worker thread does. */
-export function runCompactionToEnd(fs: FileSystem, job: CompactionJob): CompactionResult {
-  const steps = runCompaction(fs, job);
-  for (;;) {
-    const step = steps.next();
-    if (step.done === true) return step.value;
-  }
-}

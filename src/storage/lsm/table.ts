@@ -6,6 +6,7 @@ import { assert, at } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
 import { getExhaustedResource } from '../../lib/errors.ts';
 import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
+import { runToEnd } from '../../lib/run-to-end.ts';
 import type { File, FileSystem } from '../fs.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
@@ -142,8 +143,7 @@ export class Table {
 
   /** Verifies every byte. */
   verify(): void {
-    const steps = this.verifyInSteps();
-    while (steps.next().done !== true);
+    runToEnd(this.verifyInSteps());
   }
 
   /** Works like {@link verify}, but verifies about 1 MiB per step. */

@@ -5,8 +5,9 @@
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { runToEnd } from '../../../src/lib/run-to-end.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { runCompactionToEnd } from '../../../src/storage/lsm/compaction.ts';
+import { runCompaction } from '../../../src/storage/lsm/compaction.ts';
 import { iterateTables } from '../../../src/storage/lsm/levels.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { Manifest } from '../../../src/storage/lsm/manifest.ts';
@@ -146,7 +147,7 @@ export class ManualCompactor implements Compactor {
   }
 
   run(...[job, onDone]: Parameters<Compactor['run']>): void {
-    this.#pendingJobs.push(() => onDone(runCompactionToEnd(this.#fs, job)));
+    this.#pendingJobs.push(() => onDone(runToEnd(runCompaction(this.#fs, job))));
   }
 
   runPendingJobs(): void {
