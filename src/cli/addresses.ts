@@ -102,17 +102,13 @@ export function isLoopback(host: string): boolean {
  *
  * @param hint tells the user how to resolve the error
  */
-export function checkListenHosts(
-  hosts: readonly string[],
+export function checkListenHost(
+  host: string,
   allowsPublicHosts: boolean,
   hint = 'Add --insecure-listen if the network is private',
 ): void {
-  const publicHost = hosts.find((host) => !isLoopback(host));
-  if (publicHost === undefined || allowsPublicHosts) return;
-  throw new UsageError(
-    `Refused to listen on ${publicHost}: everyone who can reach it could read and change all data`,
-    hint,
-  );
+  if (isLoopback(host) || allowsPublicHosts) return;
+  throw new UsageError(`Refused to listen on ${host}: everyone who can reach it could read and change all data`, hint);
 }
 
 /** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */

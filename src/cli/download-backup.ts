@@ -14,6 +14,7 @@ import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
 import { type CallFailure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
 import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
+import type { BoltPart } from '../storage/bolt-file.ts';
 
 /**
  * This linearizable read is sent before the download, to make sure that the node is up to date. Otherwise a node without a leader
@@ -27,12 +28,6 @@ const CATCH_UP_READ: Call<undefined> = {
 };
 const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
 
-interface DownloadedPart {
-  readonly bytes: Uint8Array;
-  /** The number of bytes still to be downloaded, not counting the checksum. */
-  readonly remainingBytes: number;
-}
-
 type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
 
 /**
@@ -44,7 +39,7 @@ type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly s
 export async function* downloadBackup(
   endpoints: readonly string[],
   options: DownloadOptions,
-): AsyncGenerator<DownloadedPart> {
+): AsyncGenerator<BoltPart> {
   const reasons: string[] = [];
   let hasReceivedData = false;
   for (const endpoint of endpoints) {
@@ -101,7 +96,7 @@ class BackupConnection {
     signal.addEventListener('abort', this.#onAbort);
   }
 
-  async *download(): AsyncGenerator<DownloadedPart> {
+  async *download(): AsyncGenerator<BoltPart> {
     while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
       if (outcome.kind === 'failed') throw new Error(outcome.message);

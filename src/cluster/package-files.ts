@@ -9,19 +9,15 @@ const modulePath = meta.url ?? __filename;
 
 /** Resolves an import specifier to a URL. It avoids `import.meta.resolve`, which does not work in Vitest for a linked package. */
 export function resolvePackageFile(name: string): URL {
-  return pathToFileURL(resolvePath(name));
-}
-
-function resolvePath(name: string): string {
   const ownRequire = createRequire(modulePath);
   try {
-    return ownRequire.resolve(name);
+    return pathToFileURL(ownRequire.resolve(name));
   } catch (error) {
     if (getErrorCode(error) !== 'MODULE_NOT_FOUND') throw error;
   }
   // This code was bundled into another package, so the file is looked up in the installed oxide-kv package.
   try {
-    return createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name);
+    return pathToFileURL(createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name));
   } catch (cause) {
     throw new Error(
       'This bundle lacks the files that run a cluster: install the package oxide-kv where the bundle runs, or use only connect()',

@@ -62,10 +62,8 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
   const startedMs = performance.timeOrigin + performance.now();
   const events = new EventStream(startedMs);
   const emitEvents = (): void => events.emit([node], performance.timeOrigin + performance.now());
-  const exit: { resolve?: (reason: string) => void } = {};
-  const exited = new Promise<string>((resolve) => {
-    exit.resolve = resolve;
-  });
+  let resolveExited: ((reason: string) => void) | undefined;
+  const exited = new Promise<string>((resolve) => (resolveExited = resolve));
   const reportReachability = createReachabilityReporter(options.id, events);
   const node = new SupervisedNode({
     workerConfig: createWorkerConfig(options),
@@ -76,12 +74,12 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       reportReachability(report);
       emitEvents();
       const { failure } = report.status.local;
-      if (failure !== undefined && !report.mustRestart) exit.resolve?.(failure);
+      if (failure !== undefined && !report.mustRestart) resolveExited?.(failure);
     },
     // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but its
     // events are not visible in this process.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
-    onDown: (willRestart) => (willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason)),
+    onDown: (willRestart) => (willRestart ? undefined : resolveExited?.(node.getView(performance.now()).reason)),
     compact: () =>
       Promise.reject(new OxideError('unavailable', 'Send the compaction request to the client port of the node')),
   });

@@ -1,6 +1,6 @@
 /** Tests the parsing of addresses, and that all nodes of a cluster derive the same node ids from their addresses. */
 import { describe, expect, test } from 'vitest';
-import { assignIds, checkListenHosts, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
+import { assignIds, checkListenHost, isLoopback, parseAddress } from '../../src/cli/addresses.ts';
 import { UsageError } from '../../src/cli/failure.ts';
 import { resolveReportedAddress, formatAddress } from '../../src/net/address.ts';
 
@@ -32,10 +32,10 @@ test('isLoopback() recognizes the hosts that are local to this machine', () => {
   expect(['0.0.0.0', '::', '10.0.0.1', '127.0.0.1.example', 'example'].map(isLoopback)).not.toContain(true);
 });
 
-test('checkListenHosts() rejects a public address unless it is allowed', () => {
-  expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], false)).toThrow(/Refused to listen on 0.0.0.0/);
-  expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], true)).not.toThrow();
-  expect(() => checkListenHosts(['127.0.0.1', '::1'], false)).not.toThrow();
+test('checkListenHost() rejects a public address unless it is allowed', () => {
+  expect(() => checkListenHost('0.0.0.0', false)).toThrow(/Refused to listen on 0.0.0.0/);
+  expect(() => checkListenHost('0.0.0.0', true)).not.toThrow();
+  expect(() => checkListenHost('::1', false)).not.toThrow();
 });
 
 /** Returns the ids that each node assigns when all are given the same list of addresses. */

@@ -8,7 +8,7 @@ import {
   PROBES_OPTION,
   assignIds,
   assignJoinIds,
-  checkListenHosts,
+  checkListenHost,
   parseConnectionLimit,
   waitUntilResolvable,
   isLoopback,
@@ -199,8 +199,8 @@ function readAddresses(args: Args): Addresses {
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
   }
   const isInsecureAllowed = args.has('insecure-listen');
-  if (!args.has('secret')) checkListenHosts([peerListenAddress.host], isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
-  checkListenHosts([clientListenAddress.host], isInsecureAllowed || args.has('client-ca'));
+  if (!args.has('secret')) checkListenHost(peerListenAddress.host, isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
+  checkListenHost(clientListenAddress.host, isInsecureAllowed || args.has('client-ca'));
   return { advertisedPeerAddress, advertisedClientAddress, peerListenAddress, clientListenAddress };
 }
 

@@ -12,7 +12,7 @@ import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
 import { isLoopback } from '../addresses.ts';
-import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
+import { type CliCommand, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
 import { findClusters, readConnectOptions, parseTimeoutMs, listUnreadyEndpoints, withNode } from '../store.ts';
@@ -61,7 +61,7 @@ export const command: CliCommand = {
     const clusters = await findClusters(args, context, shouldCheckReadiness);
     const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
     const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
-      Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, context)));
+      Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, options)));
     const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
       Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
     let statusesByCluster: readonly (readonly EndpointStatus[])[] = [];
@@ -137,9 +137,8 @@ interface EndpointStatus {
 async function queryCluster(
   initialEndpoints: readonly string[],
   args: Args,
-  context: Context,
+  options: ConnectOptions,
 ): Promise<readonly EndpointStatus[]> {
-  const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
   let endpoints = initialEndpoints;
   const queriedEndpoints = new Set<string>();
   const statuses: EndpointStatus[] = [];

@@ -20,15 +20,10 @@ export class Findings {
     try {
       return read();
     } catch (error) {
-      this.addError(file, error);
+      if (error instanceof CorruptionError) this.add(file, 'damaged', error.message);
+      else if (error instanceof StorageError) this.add(file, 'unreadable', error.message);
+      else throw error;
       return undefined;
     }
-  }
-
-  /** Adds a finding for a storage error. Rethrows any other error. */
-  addError(file: string, error: unknown): void {
-    if (error instanceof CorruptionError) this.add(file, 'damaged', error.message);
-    else if (error instanceof StorageError) this.add(file, 'unreadable', error.message);
-    else throw error;
   }
 }
