@@ -41,10 +41,8 @@ export interface ConditionContext {
   readonly view: ClusterViewWithTime;
   /** Reads the store of a node. Returns undefined if the store cannot be read. */
   readonly readKeyspace: (id: number, query: KeyspaceQuery) => KeyspacePage | undefined;
-  /** The status of the last request, or undefined before the first one. */
-  readonly requestStatus?: RequestStatus | undefined;
-  /** The last write, and its outcome according to the nodes' logs. */
-  readonly lastWrite?: TrackedWrite | undefined;
+  /** The user's latest requests, oldest first. A write has its outcome according to the nodes' logs. */
+  readonly requests?: readonly { readonly status: RequestStatus; readonly write: TrackedWrite | undefined }[];
   /** Provides the trace of the run and the safety violations in it. Only lessons record a trace. */
   readonly traceSource?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all responses so far for linearizability. */
@@ -130,17 +128,18 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'copies 3',
     description: '3 servers have the last write',
-    check({ view, lastWrite }, expected) {
-      const count = lastWrite === undefined ? 0 : listNodesWithWrite(lastWrite, view.nodes).length;
+    check({ view, requests }, expected) {
+      const write = requests?.at(-1)?.write;
+      const count = write === undefined ? 0 : listNodesWithWrite(write, view.nodes).length;
       return count === expected ? undefined : `copies ${count}`;
     },
   },
   {
     syntax: 'lost',
     description: 'the last write is no longer in any log',
-    check({ lastWrite }) {
-      if (lastWrite?.outcome === undefined) return 'no write in any log';
-      const { outcome } = lastWrite;
+    check({ requests }) {
+      const outcome = requests?.at(-1)?.write?.outcome;
+      if (outcome === undefined) return 'no write in any log';
       if (outcome === 'dropped') return undefined;
       return outcome === 'committed' ? 'it is committed' : 'a node still has it';
     },
@@ -236,8 +235,19 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'write committed',
     description: 'the last write is committed',
-    check: ({ lastWrite, requestStatus }) =>
-      lastWrite && (lastWrite.outcome === 'committed' || requestStatus === 'ok') ? undefined : 'no committed write',
+    check({ requests }) {
+      const { write, status } = requests?.at(-1) ?? {};
+      return write && (write.outcome === 'committed' || status === 'ok') ? undefined : 'no committed write';
+    },
+  },
+  defineEvidenceCondition('any write lost', 'a write has left all logs', 'no such write', ({ requests }) =>
+    requests?.some(({ write }) => write?.outcome === 'dropped') === true ? 'a write has left all logs' : undefined,
+  ),
+  {
+    syntax: 'unknown write committed',
+    description: 'a write is committed, although its client got no response',
+    check: ({ requests = [] }) =>
+      requests.some(({ status, write }) => status === 'unknown' && write?.outcome === 'committed') ? undefined : 'none',
   },
   defineMessageCondition(
     'n1 rejected AppendEntries',
@@ -393,7 +403,8 @@ function defineRequestStatusCondition(syntax: RequestStatus, description: string
   return {
     syntax,
     description,
-    check: ({ requestStatus }) => (requestStatus === syntax ? undefined : (requestStatus ?? 'no request')),
+    check: ({ requests }) =>
+      requests?.at(-1)?.status === syntax ? undefined : (requests?.at(-1)?.status ?? 'no request'),
   };
 }
 

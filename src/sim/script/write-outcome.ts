@@ -20,6 +20,8 @@ type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 
 export interface TrackedWrite {
   readonly request: ClientRequest;
+  /** The nodes when the write was sent. Their entries belong to earlier requests, also when they reach another log later. */
+  readonly oldNodes: readonly NodeView[];
   /** The index in each node's log after which further entries of the write can appear. */
   readonly searchedIndexes: ReadonlyMap<number, number>;
   /** The log entries of the write. There are several if the client has retried it. */
@@ -31,7 +33,7 @@ export interface TrackedWrite {
 /** Creates the tracking state for a write that is about to be sent. */
 export function createTrackedWrite(request: ClientRequest, { nodes }: ClusterViewWithTime): TrackedWrite {
   const searchedIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
-  return { request, searchedIndexes, entries: [], outcome: undefined };
+  return { request, oldNodes: nodes, searchedIndexes, entries: [], outcome: undefined };
 }
 
 /** Updates a tracked write from a new view. The outcomes `committed` and `dropped` are final. */
@@ -39,15 +41,18 @@ export function updateTrackedWrite(
   write: TrackedWrite,
   { nodes }: Pick<ClusterViewWithTime, 'nodes'>,
   cluster: Pick<InteractiveCluster, 'inspectNode'>,
+  isLatest: boolean,
 ): TrackedWrite {
   if (write.outcome === 'committed' || write.outcome === 'dropped') return write;
   const entries = [...write.entries];
   const searchedIndexes = new Map(write.searchedIndexes);
-  for (const { id, status } of nodes) {
+  // A new entry with the same command belongs to the latest request, so earlier writes do not look for any.
+  for (const { id, status } of isLatest ? nodes : []) {
     const afterIndex = searchedIndexes.get(id) ?? 0;
     for (const logEntry of cluster.inspectNode?.(id)?.readLog(afterIndex) ?? status?.local.log ?? []) {
       const { index, term } = logEntry;
       if (index <= afterIndex || entries.some((entry) => entry.index === index && entry.term === term)) continue;
+      if (write.oldNodes.some((node) => findTermAt(write.oldNodes, node.id, index) === term)) continue;
       const summary = 'summary' in logEntry ? logEntry.summary : summarizeEntry(logEntry);
       if (matchesSummary(write.request, summary)) entries.push({ index, term });
     }

@@ -14,7 +14,7 @@ function findMismatch(text: string, view: ClusterViewWithTime, requestStatus?: '
   const history = { responseCount: 0, violation: undefined, uncheckableKeys: [] };
   return condition.findMismatch({
     view,
-    requestStatus,
+    requests: requestStatus === undefined ? [] : [{ status: requestStatus, write: undefined }],
     readKeyspace: () => undefined,
     getHistoryStatus: () => history,
   });

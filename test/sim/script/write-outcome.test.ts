@@ -30,7 +30,7 @@ async function trackWrite(request: ClientRequest, ...commands: readonly string[]
   );
   let write: TrackedWrite | undefined;
   const states: string[] = [];
-  cluster.onView((view) => void (write = write && updateTrackedWrite(write, view, cluster)));
+  cluster.onView((view) => void (write = write && updateTrackedWrite(write, view, cluster, true)));
   const runCommand = async (text: string): Promise<void> => {
     const parsed = parseCommand(text);
     if (parsed.kind === 'error') throw new Error(parsed.message);
