@@ -15,15 +15,23 @@ export function summarizeProgress(servers: readonly ServerState[]): string {
 }
 
 /**
- * At a dead end, returns the ids of the servers that keep starting elections, which may be none. Otherwise returns undefined.
+ * Returns a function to call repeatedly while time runs without a move. At a dead end, that function returns the ids of the
+ * servers that keep starting elections, which may be none. Otherwise it returns undefined.
  *
  * Silence alone proves nothing, because a slow timer may still fire. Therefore every election timer must be accounted for. Either
  * a leader's heartbeats keep restarting it, or its server is cut off from all servers with a leader, and cannot reach a majority.
  * Then only the terms and votes of those servers can still change, so a goal that does not depend on them stays unmet.
- *
- * @param progressMs the time of the last move or the last change of {@link summarizeProgress}, whichever is later
  */
-export function findDeadEnd(level: Level, executor: Executor, progressMs: number): readonly number[] | undefined {
+export function watchForDeadEnd(level: Level, executor: Executor): () => readonly number[] | undefined {
+  let lastChange = { state: '', atMs: 0 };
+  return () => {
+    const state = summarizeProgress(executor.time.trace().at(-1)?.servers ?? []);
+    if (state !== lastChange.state) lastChange = { state, atMs: executor.clock.nowMs() };
+    return findDeadEnd(level, executor, lastChange.atMs);
+  };
+}
+
+function findDeadEnd(level: Level, executor: Executor, progressMs: number): readonly number[] | undefined {
   const [trace, quietMs] = [executor.time.trace(), executor.clock.nowMs() - progressMs];
   const { servers = [], links = [], pending = [] } = trace.at(-1) ?? {};
   const delayMs = Math.max(0, ...pending.map(({ message: { sentMs, dueMs = sentMs } }) => dueMs - sentMs));

@@ -5,10 +5,11 @@ import { type Action, formatAction, resolveLeader, performAction } from '../../s
 import type { Condition } from '../../sim/script/conditions.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
+import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals, startLesson } from './lesson.ts';
-import type { Level } from './level.ts';
+import { actsOnCluster, type Level } from './level.ts';
 
-/** Time keeps running for this long after the last action, so that the action can take effect. */
+/** Time keeps running for at most this long after the last action, so that the action can take effect. */
 const FINAL_RUN_MS = 3000;
 
 export interface PlayResult {
@@ -58,9 +59,10 @@ export async function playLevel(level: Level, lines: readonly string[], executor
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`,
     );
   const startMs = executor.clock.nowMs();
-  for (const line of [...lines, `run ${FINAL_RUN_MS}ms`]) {
+  for (const [i, line] of [...lines, `run ${FINAL_RUN_MS}ms`].entries()) {
+    const isLast = !lines.slice(i).some(actsOnCluster);
     await playLine(line, (action) =>
-      action.kind === 'runFor' ? runUntilConditionOrGoals(action, goals, executor) : executor.perform(action),
+      action.kind === 'runFor' ? runUntilConditionOrGoals(action, level, executor, isLast) : executor.perform(action),
     );
     if (executor.findEvidence(goals) !== undefined) break;
   }
@@ -76,18 +78,22 @@ export function explainMismatch(condition: Condition, executor: Executor): strin
 }
 
 /**
- * Lets time run until the action's `until` condition holds or the goals are met, for at most `ms`.
+ * Lets time run until the action's `until` condition holds or the goals are met, for at most `ms`. The wait ends at a dead end
+ * for both, unless it is a fixed delay before another action.
  * @throws ExpectationFailure if the action has an `until` condition and the time runs out
  */
 async function runUntilConditionOrGoals(
   { ms, until }: Action<'runFor'>,
-  goals: readonly Condition[],
+  level: Level,
   executor: Executor,
+  isLast: boolean,
 ): Promise<void> {
-  const isDone = (): boolean =>
-    goals.every((goal) => executor.isConditionMet(goal)) || (until !== undefined && executor.isConditionMet(until));
-  if (!(await executor.time.runFor(ms, isDone)) && until !== undefined)
-    throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, executor)}`);
+  const targets = until === undefined ? [level] : [level, { ...level, goals: [until.text] }];
+  const watchers = targets.map((target) => watchForDeadEnd(target, executor));
+  const isDone = (): boolean => targets.some((each) => parseGoals(each).every((goal) => executor.isConditionMet(goal)));
+  const isStuck = (): boolean => !watchers.map((findDeadEnd) => findDeadEnd()).includes(undefined);
+  await executor.time.runFor(ms, () => isDone() || ((isLast || until !== undefined) && isStuck()));
+  if (until !== undefined && !isDone()) throw new ExpectationFailure(`instead, ${explainMismatch(until, executor)}`);
 }
 
 /**

@@ -22,7 +22,7 @@ export interface Level extends LessonSetup {
   /** The commands that the student may use, in the order in which the page lists them. */
   readonly allowedCommands: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
-  readonly wrongAttempts: readonly WrongAttempt[];
+  readonly wrongAttempts: readonly Required<Feedback>[];
   readonly nearMisses: readonly Feedback[];
   /** The line number of each command, goal and wrong attempt in the text of the level. */
   readonly lineNumbers: Readonly<Record<'prelude' | 'solution' | 'goals' | 'wrongAttempts', readonly number[]>>;
@@ -30,15 +30,11 @@ export interface Level extends LessonSetup {
 
 /** A text that is shown only while its conditions hold. A near miss is feedback on a state that is close to the goals. */
 export interface Feedback {
-  /** Conditions in script syntax. Together they must cover every claim of the text. */
+  /** Conditions in script syntax. They must cover every claim of the text, every leader, and each crashed server that it names. */
   readonly conditions: readonly string[];
   readonly text: string;
-}
-
-/** Feedback that is shown only to a student who has made certain moves. */
-interface WrongAttempt extends Feedback {
-  /** The script lines of the attempt. */
-  readonly actions: readonly string[];
+  /** The script lines of a wrong attempt. Its feedback is shown only to a student who has made these moves. */
+  readonly actions?: readonly string[];
 }
 
 /** A header's value or a command, with its line number. */
@@ -250,7 +246,7 @@ function validateGoal(goal: Line): string {
 }
 
 /** Parses the value of a `# try` header, which has the form `command; command => condition; condition => feedback`. */
-function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
+function parseWrongAttempt({ value, lineNumber }: Line): Required<Feedback> {
   const [actions = '', conditions = '', text = ''] = value.split(/\s*=>\s*/);
   if (text === '')
     throw createSyntaxError(

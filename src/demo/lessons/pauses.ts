@@ -7,7 +7,7 @@ import { formatAction } from '../../sim/script/action.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
-import { findDeadEnd, summarizeProgress } from './dead-end.ts';
+import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { actsOnCluster, type Feedback, type Level } from './level.ts';
 import { isLeading } from './run-history.ts';
@@ -40,8 +40,15 @@ export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 /**
  * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as lesson text,
  * or undefined if the simulation should continue.
+ *
+ * @param oldText the feedback from before a move that has just been made. A different near miss is then reported at once.
  */
-export function watchForPause(level: Level, executor: Executor, commands: StudentCommands): () => string | undefined {
+export function watchForPause(
+  level: Level,
+  executor: Executor,
+  commands: StudentCommands,
+  oldText?: string,
+): () => string | undefined {
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
   const startMs = executor.clock.nowMs();
   const startLeaderTerms = new Set(
@@ -49,10 +56,12 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
       .filter(isLeading)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
-  const startFeedback = findFeedback(level, executor, commands);
+  let feedback = findFeedback(level, executor, commands);
+  let checkedState: readonly unknown[] = [];
+  const knownText = feedback?.actions ? feedback.text : (oldText ?? feedback?.text);
   const moveMs = commands.at(-1)?.atMs ?? 0;
   const wasSolutionWaiting = findNextSolutionStep(level, commands, executor) === 'wait';
-  let lastChange = { state: '', atMs: startMs };
+  const findDeadEnd = watchForDeadEnd(level, executor);
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
     const newLeader = servers.find(
@@ -62,13 +71,13 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
     if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
       return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (electionText !== undefined) return electionText;
-    const feedback = findFeedback(level, executor, commands);
-    const isDue =
-      feedback !== undefined && 'actions' in feedback && startMs < moveMs + 1 && nowMs >= moveMs + FEEDBACK_DELAY_MS;
-    if (isDue || (feedback ?? startFeedback) !== startFeedback) return CONTINUE_HINT;
-    const state = summarizeProgress(servers);
-    if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
-    const candidates = findDeadEnd(level, executor, lastChange.atMs)?.map((id) => `n${id}`);
+    // Conditions are slow to evaluate, and most slices of playback change nothing that they depend on.
+    const state = [servers, executor.time.trace().length, executor.lastRequestStatus];
+    if (state.some((each, i) => each !== checkedState[i])) feedback = findFeedback(level, executor, commands);
+    checkedState = state;
+    const isDue = feedback?.actions !== undefined && startMs < moveMs + 1 && nowMs >= moveMs + FEEDBACK_DELAY_MS;
+    if (isDue || (feedback?.text ?? knownText) !== knownText) return CONTINUE_HINT;
+    const candidates = findDeadEnd()?.map((id) => `n${id}`);
     if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
     if (candidates.length === 0) return DEAD_END_REASON;
     return `${candidates.join(' and ')} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
@@ -77,26 +86,40 @@ export function watchForPause(level: Level, executor: Executor, commands: Studen
 
 /**
  * Returns the text to show at a pause, for the present state of the run. The level's feedback replaces the description of the
- * event in `reason`. Unless `reason` is empty, the text says what to do next.
+ * event in `reason`, except for an election whose winner it does not name. Unless `reason` is empty, the text says what to do next.
  */
 export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
   const advice = [DEAD_END_REASON, LONG_RUN_REASON, GOOD_MOMENT_HINT].find((each) => reason.endsWith(each));
   const feedback = findFeedback(level, executor, commands);
-  if (feedback !== undefined && (advice !== undefined || reason === ''))
-    return `${feedback.text} ${advice ?? ''}`.trim();
-  if (feedback !== undefined)
-    return 'actions' in feedback && !/Go back|Reset/.test(feedback.text)
-      ? `${feedback.text} ${RETRY_HINT}`
-      : feedback.text;
-  return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
+  if (feedback === undefined)
+    return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
+  const [election = '', leader = ''] = /^(n\d+) has been elected .*?\./.exec(reason) ?? [];
+  const text = feedback.text.includes(leader) ? feedback.text : `${election} ${feedback.text}`;
+  if (/Go back|Reset/.test(text) && (advice ?? GOOD_MOMENT_HINT) === GOOD_MOMENT_HINT) return text;
+  return `${text} ${advice ?? (feedback.actions && reason !== '' ? RETRY_HINT : '')}`.trim();
 }
 
 /** Returns the first feedback whose conditions all hold now: that of the attempt that the student has made, or else a near miss. */
 export function findFeedback(level: Level, executor: Executor, commands: StudentCommands): Feedback | undefined {
   const attempts = level.wrongAttempts.filter(({ actions }) => matchesAttempt(actions, commands));
   return [...attempts, ...level.nearMisses].find(
-    ({ conditions }) => executor.findEvidence(parseGoals({ goals: conditions })) !== undefined,
+    (each) =>
+      accountsFor(each, executor) && executor.findEvidence(parseGoals({ goals: each.conditions })) !== undefined,
   );
+}
+
+/**
+ * A text takes for granted that nobody leads, and that the servers which it names are running. Its conditions must state every
+ * exception. A forgotten condition therefore hides a text, instead of making it false.
+ */
+function accountsFor({ conditions, text }: Feedback, { time }: Executor): boolean {
+  const servers = time.trace().at(-1)?.servers ?? [];
+  const isStated = (pattern: string): boolean => conditions.some((each) => new RegExp(`^${pattern}$`).test(each));
+  if (servers.some(({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`)))
+    return false;
+  const leaders = servers.filter(isLeading);
+  if (leaders.length <= (isStated('two leaders') ? 2 : isStated('(leader|not two leaders)') ? 1 : 0)) return true;
+  return leaders.every(({ id }) => isStated(`leader n${id}( in term \\d+)?`));
 }
 
 /**

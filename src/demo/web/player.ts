@@ -12,7 +12,7 @@ import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel, runsOnAfterViolation } from '../lessons/level.ts';
 import { findMessageStop, type MessageStop } from '../lessons/message-stops.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
-import { getPauseText, RETRY_HINT, watchForPause } from '../lessons/pauses.ts';
+import { findFeedback, getPauseText, RETRY_HINT, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
 import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
@@ -169,7 +169,10 @@ export class Player {
         throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');
       const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
       this.#update({ lastOutcome: '' });
+      const level = isLevel(scene.lesson) && !this.view.isSolved ? scene.lesson : undefined;
+      const oldFeedback = (level && findFeedback(level, run.executor, run.commands)?.text) ?? '';
       await this.#perform(run, action);
+      this.#findPauseReason = level && watchForPause(level, run.executor, run.commands, oldFeedback);
       const notice = isPlaying ? '' : await this.#advanceToEffect(run, scene, action);
       // The student may have pressed Run while the move was being simulated.
       this.#showLatestState(run, isPlaying || this.view.isPlaying ? { isPlaying: true, notice: '' } : { notice });
@@ -347,10 +350,8 @@ export class Player {
 
   /** Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads to. */
   async #advanceToEffect(run: Run, scene: Scene, action: Action): Promise<string> {
-    const { lesson } = scene;
-    const isOpenLevel = isLevel(lesson) && !this.view.isSolved;
-    const findPauseReason = isOpenLevel ? watchForPause(lesson, run.executor, run.commands) : undefined;
-    await run.advanceToEffect(action, () => isOpenLevel && this.#meetsGoals(run, scene));
+    const findPauseReason = this.#findPauseReason;
+    await run.advanceToEffect(action, () => findPauseReason !== undefined && this.#meetsGoals(run, scene));
     const reason = findPauseReason?.();
     return reason === undefined ? '' : this.#describePause(run, scene, reason);
   }

@@ -52,7 +52,7 @@ test.each([
 
 test.each([
   [`${STEP_B}; ${STEP_C}; set z 1 via n1; run 50ms; ${STEP_D}`, 'This is case (e)'],
-  [`crash n1; run until leader n5; ${STEP_C}; ${STEP_D}`, 'n5 has no entry of term 3'],
+  [`crash n1; run until leader n5; ${STEP_C}; ${STEP_D}`, 'no log has an entry of term 3'],
   [`${STEP_B}; crash n5; restart n1; run until leader n1; ${STEP_D}`, 'was never committed'],
   [`${STEP_B}; ${STEP_C}; run 200ms; ${STEP_D}`, 'ours halt rather than overwrite'],
   [`${STEP_B}; ${STEP_C}; crash n1`, 'restart n5'],

@@ -1,5 +1,6 @@
 /** Tests the optional headers of a level, and the problems that `lesson check` reports for a faulty level. */
 import { expect, test } from 'vitest';
+import { startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { findFeedback } from '../../../src/demo/lessons/pauses.ts';
@@ -47,6 +48,19 @@ test('finds a near miss (a `# near-miss` line) only while all its conditions hol
   expect(findFeedback(level, executor, [])).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
   expect(findFeedback(level, executor, [])?.text).toBe('n3 timed out first.');
+});
+
+test.each([
+  ['n1 crashed => Nobody leads.', false],
+  ['leader n3 => n1 will respond.', false],
+  ['n1 crashed; leader n3 => n1 is down.', true],
+  ['leader => Somebody leads.', true],
+  ['not two leaders => One server leads at most.', true],
+])('shows the near miss %j only if it accounts for the leader and the crashed servers', async (nearMiss, isShown) => {
+  const executor = await openExecutor();
+  const level = parseLevel(LEVEL_SOURCE.replace(/near-miss: .*/, `near-miss: ${nearMiss}`));
+  await startLesson({ ...level, prelude: [...level.prelude, 'crash n1', 'run until leader n3'] }, executor);
+  expect(findFeedback(level, executor, []) !== undefined).toBe(isShown);
 });
 
 test('finds no problem in a level that works', async () => {

@@ -6,11 +6,9 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
-import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
-import { defined } from '../../../src/lib/assert.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 import { openExecutor } from './start-executor.ts';
 
@@ -24,28 +22,14 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
       findingCount += 1;
       if (!hasPassed) problems.push(`${level.name}: ${text}`);
       // `checkLevel()` has just played the solution, so the executor still has its commands and need not play it again.
-      if (level.mutantName !== undefined && text.startsWith('The solution solves'))
-        ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
+      if (level.mutantName === undefined || !text.startsWith('The solution solves')) continue;
+      ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
+      expect(executor.findEvidence(parseGoals(level)), level.name).toBeUndefined();
     }
   expect(problems).toEqual([]);
   expect(findingCount).toBeGreaterThan(120);
   expect(ruleEffects).toEqual([...RULE_EFFECTS].map(([name, text]) => [name, expect.stringMatching(text)]));
 }, 600_000);
-
-test.each(['the-longest-log-wins', 'committed-without-a-majority', 'figure-8'])(
-  'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
-  async (name) => {
-    const executor = await openExecutor();
-    const level = defined(
-      LEVELS.find((each) => each.name === name),
-      name,
-    );
-    await playLevel(level, level.solution, executor);
-    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
-    expect(ruleEffect?.text).toMatch(defined(RULE_EFFECTS.get(name), name));
-    expect(executor.findEvidence(parseGoals(level))).toBeUndefined();
-  },
-);
 
 test('the example level in README.md passes all checks', async () => {
   const executor = await openExecutor();

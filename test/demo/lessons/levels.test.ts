@@ -14,6 +14,17 @@ test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
   expect(evidence?.length).toBe(level.goals.length);
 });
 
+test('an explanation names only servers that have the same part in every win', () => {
+  // In these levels, only n5 can raise the term, and the explanation gives an example of what does not happen.
+  const otherNames: Record<string, string> = { 'a-disruptive-server': 'n5', 'joint-consensus': 'n1 n2 n3 n4' };
+  const problems = LEVELS.flatMap(({ name, explanation, goals }) =>
+    (explanation.match(/\bn\d\b/g) ?? [])
+      .filter((server) => ![...goals, otherNames[name]].join().includes(server))
+      .map((server) => `${name}: ${server}`),
+  );
+  expect(problems).toEqual([]);
+});
+
 const LEVEL_SOURCE = `# Two kings, again
 # cluster: 3 nodes, seed 1, n1 n2 first
 # messages: one entry each

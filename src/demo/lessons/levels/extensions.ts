@@ -39,7 +39,7 @@ run until follower n1`,
 # hint: Isolate n1, and let time run.
 # try: heal => leader n1 in term 1; follower n5; not term 2; equal => n5 is back, and n1 still leads: without a majority for its PreVote, n5 never left term 1. Take the majority away from n1 instead.
 # try: cut n1>n2 => leader n1 in term 1; not follower n2 => n2 misses its heartbeats, but n3 and n4 still hear from n1, and refuse its PreVote. With them, n1 still has a majority. Take it away.
-# why: n1 stays the leader until three of its four followers are out of touch, which costs it its majority. Then check-quorum makes it step down after an election timeout, so that its clients can look elsewhere. Fewer servers cannot depose it: the others refuse their PreVote, so no term rises.
+# why: n1 stays the leader until three of its four followers are out of touch, which costs it its majority. Unless it sees a higher term first, check-quorum then makes it step down, so that its clients can look elsewhere. Fewer servers cannot depose it: the others refuse their PreVote, so no term rises.
 # reference: Ongaro's thesis §9.6, thesis §6.2
 ${N5_IS_ISOLATED}
 run 2s

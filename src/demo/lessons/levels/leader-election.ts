@@ -27,7 +27,7 @@ run until leader n2`,
 # hint: Isolate n1, and let time run.
 # try: crash n1 => leader n2; n1 crashed => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
 # try: isolate n2 => candidate n2; leader n1 => n2 becomes a candidate, but gets no vote except its own.
-# why: n1 still leads term 1, because no message has told it of a later term. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
+# why: The leader of the earlier term still leads it, because no message has told it of a later one. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
 # reference: Raft §5.2
 run until leader n1
 run 100ms
@@ -49,7 +49,7 @@ run until two leaders`,
 # hint: Crash n1 and two other servers, and let time run.
 # try: crash n1; crash n2 => leader; term 2 => The other three are still a majority, and elect a leader.
 # try: crash n3; crash n4; crash n5 => leader n1 in term 1; follower n2 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
-# why: The remaining servers start one election after another, and never get a third vote. They cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
+# why: A server that is left starts one election after another, and never gets a third vote. It cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
 # reference: Raft §5.2
 run until leader n1
 run 100ms

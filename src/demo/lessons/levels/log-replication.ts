@@ -5,14 +5,14 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # stop: overwrite
 # tools: isolate, heal, set
 # text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
-# goal: lost
+# goal: any write lost
 # hint: A committed entry stays for ever. So n1 must not replicate the write on a majority.
 # hint: An isolated leader still appends entries. The next leader will put one of its own at the same index.
 # hint: Isolate n1 and write to it. Wait until n2 leads, then heal the network.
-# try: set x 1 via n1; run until ok; isolate n1 => ok; write committed => The entry was committed before you isolated n1. Every later leader has it.
+# try: set x 1 via n1; run until ok; isolate n1 => ok; write committed; leader n1 => The entry was committed before you isolated n1. Every later leader has it.
 # try: isolate n1; set x 1 via n1; heal => leader n1 in term 1; write committed => n1 was still the leader when the network healed, so it replicated the entry and committed it.
-# near-miss: write committed => That write is committed, so every later leader has it. Keep the next one away from the followers.
-# why: The new leader put its **no-op**, the empty entry with which our leaders begin a term (§8), at the same index. The two entries conflicted, so n1 deleted its own. Your write was never committed, and you were never told that it succeeded.
+# near-miss: write committed; equal; leader => Your last write is committed, so every later leader has it. Keep the next one away from the followers.
+# why: A later leader lacked that write, and began its term with a **no-op**, an empty entry (§8). The old leader’s log conflicted with it, so the old leader deleted its own entries from there on. The lost write was never committed, and you were never told that it succeeded.
 # reference: Raft §5.3
 run until leader n1
 run 100ms
@@ -21,19 +21,19 @@ isolate n1
 set x 1 via n1
 run until leader n2
 heal
-run until lost`,
+run until any write lost`,
   `# An unknown outcome
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: set, crash
 # text: A client that gets no response often assumes that its write failed. Show that this is wrong: make the outcome of a write unknown to the client, and have it committed anyway. The replies of the followers to n1 are slow.
-# goal: unknown
-# goal: write committed
+# goal: unknown write committed
 # hint: n1 responds only when it knows that a majority stores the entry.
 # hint: The entry must survive, and n1 must not.
-# hint: Write to n1. When the followers have the entry, crash n1 before their replies arrive.
-# try: set x 1 via n1 => ok; n1 committed 2 => The replies arrived, n1 committed the entry, and the client was told so.
-# near-miss: ok => The client got its response. Write again, and do not let n1 respond.
-# why: n1 crashed before it could respond. The new leader had the entry, and applied it once the no-op of its own term was committed. A client that simply retries might have its command applied twice, so clients give each command a serial number.
+# hint: Write to n1. When a majority has the entry, crash n1 before the replies arrive.
+# try: set x 1 via n1 => ok; n1 committed 2; leader n1 => The replies arrived, n1 committed the entry, and the client was told so.
+# near-miss: ok; leader n1 => The client got its response. Write again, and do not let n1 respond.
+# near-miss: waiting; copies 3; leader n1 => A majority stores your write, but n1 does not know that yet. Keep it from responding.
+# why: A crash kept the response from the client, but the entry had reached other logs. A new leader commits such an entry together with the no-op of its own term. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # reference: Raft §8
 run until leader n1
 run 100ms
@@ -43,9 +43,9 @@ slow n4>n1 200ms
 slow n5>n1 200ms
 # solution
 set x 1 via n1
-run until copies 5
+run until copies 3
 crash n1
-run until write committed`,
+run until unknown write committed`,
   `# The consistency check
 # cluster: 5 nodes, seed 27, n1 n2 first
 # stop: rejected AppendEntries, rejection reply
@@ -86,7 +86,7 @@ run until equal`,
 # hint: Heal the network, wait until n5 has the entry, and then make n5 time out.
 # try: heal; timeout n5 => n1 rejected RequestVote; n2 rejected RequestVote; n3 rejected RequestVote; n4 rejected RequestVote; n5 lacks entry 2 of term 1; not term 3 => All four refused: their logs end with the same term as that of n5, and are longer.
 # try: timeout n5 => candidate n5; leader n1 in term 1 => The RequestVotes of n5 reach nobody while it is isolated.
-# near-miss: candidate n5; n5 lacks entry 2 of term 1 => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
+# near-miss: candidate n5; n5 lacks entry 2 of term 1; not two leaders => n5 is a candidate, but it lacks \`x=1\`. No server that has the entry will vote for it.
 # why: n5 could win only when its log was at least as **up-to-date** as those of a majority. Every majority includes a server with each committed entry. So a new leader already has all of them: this is **Leader Completeness**.
 # reference: Raft §5.4.1
 run until leader n1
