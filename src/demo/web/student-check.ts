@@ -1,6 +1,7 @@
 /**
  * Checks what a student reads while playing a level. It plays through the page's own player: it makes moves, presses Run, and
- * waits at the normal speed until time stops. Every notice is then compared with the run, without the code that chose the notice.
+ * waits at the normal speed until time stops. The statements in every notice, and in the explanation of a win, are then compared
+ * with the servers on the screen, without the conditions that chose the text.
  */
 import { Random } from '../../lib/random.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
@@ -8,6 +9,7 @@ import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import type { LevelCheckResult } from '../lessons/level-check.ts';
 import type { Level } from '../lessons/level.ts';
 import { DEAD_END_REASON, GOOD_MOMENT_HINT, LONG_RUN_REASON } from '../lessons/pauses.ts';
+import { isLeading } from '../lessons/run-history.ts';
 import { Player } from './player.ts';
 import { listOfferedCommands } from './tools.ts';
 
@@ -24,6 +26,21 @@ const RANDOM_RUN_COUNT = 20;
 const FAILURES_SHOWN_MAX = 5;
 /** In a sequence of moves, this line stands for pressing Run once. */
 const RUN_ONCE = 'Run';
+
+/** The statements about a server that the check can read, each with its test. */
+const CLAIMS = new Map<RegExp, (server: ServerState, detail: string | undefined) => boolean>([
+  [/^(?:leads|(?:is the|is a|has been elected) leader)/, isLeading],
+  [
+    /^(?:leads|is in|(?:is the|is a|has been elected) leader of) term (\d+)/,
+    ({ currentTerm }, term) => currentTerm === Number(term),
+  ],
+  [/^(?:is|becomes) a (candidate|follower)/, ({ role, status }, name) => role === name && status !== 'crashed'],
+  [/^(?:is down|are down|has crashed)/, ({ status }) => status === 'crashed'],
+  [/^has (?:\w+ed )?`(\w+=\w+)`/, ({ log }, command) => log.some((entry) => entry.command === command)],
+  [/^lacks `(\w+=\w+)`/, ({ log }, command) => !log.some((entry) => entry.command === command)],
+]);
+/** Matches a server and what is said about it. A clause that begins with a word such as "while" states no fact. */
+const STATEMENT = /(?<!\b(?:as|if|once|until|when|while) )\bn(\d) (?=([^.,:]+))/gi;
 
 interface StudentCheckOptions {
   /** The share of the sequences of offered moves that is played, from 0 to 1. A seed chooses them. By default all are played. */
@@ -87,7 +104,7 @@ export async function* checkAsStudent(
       );
       if (!result.hasPassed && ++failureCount <= FAILURES_SHOWN_MAX) yield result;
     }
-    const text = `On the page, ${chosen.length - failureCount} of ${chosen.length} sequences of offered moves end in a win or in true advice`;
+    const text = `On the page, ${chosen.length - failureCount} of ${chosen.length} sequences of offered moves end in a win or in advice, without a false plain statement about a server`;
     yield { hasPassed: failureCount === 0, text };
   } finally {
     await player.close();
@@ -180,24 +197,28 @@ async function pressRun(player: Player, pauseAtMs = Infinity): Promise<number> {
   return waitMs;
 }
 
-/** Checks that the notice at a pause exists, and that the conditions of all its claims hold in the state that is shown. */
-function checkNotice(
-  { view: { notice, isSolved, isPlaying, stop }, executor }: Player,
+/** Checks that the notice at a pause exists, and that its conditions and statements hold in the state that is shown. */
+export function checkNotice(
+  { view: { notice, isSolved, isPlaying, stop, trace }, executor }: Player,
   level: Level,
   needsAdvice = true,
 ): void {
   // At a stop, the notice is the inspector's preview of a message, and the view is a moment behind the run.
-  if (isSolved || isPlaying || stop !== undefined) return;
-  const feedback = [...level.wrongAttempts, ...level.nearMisses].filter(({ text }) => notice.startsWith(text));
+  if (isPlaying || stop !== undefined) return;
+  const shownText = isSolved ? level.explanation : notice;
+  for (const [, id, rest = ''] of shownText.replaceAll(/\*\*| (?:still|now)\b/g, '').matchAll(STATEMENT)) {
+    const server = trace.at(-1)?.servers.find((each) => each.id === Number(id));
+    for (const [claim, holds] of CLAIMS)
+      if (claim.test(rest) && (server === undefined || !holds(server, claim.exec(rest)?.[1])))
+        throw new StudentProblem(`shows "${shownText}" while "n${id} ${rest}" is false`);
+  }
+  if (isSolved) return;
+  const feedback = [...level.wrongAttempts, ...level.nearMisses].filter(({ text }) => notice.includes(text));
   if (needsAdvice && feedback.length === 0 && !/\bmove\b/.test(notice) && !notice.endsWith(GOOD_MOMENT_HINT))
     throw new StudentProblem(`pauses without saying what to do next: "${notice}"`);
-  const [, leader, term] = /(n\d+) has been elected leader of term (\d+)/.exec(notice) ?? [];
-  const goals = [
-    ...(feedback[0]?.conditions ?? []),
-    ...(leader === undefined ? [] : [`leader ${leader} in term ${term}`]),
-  ];
-  const unmet = parseGoals({ goals }).find((condition) => !executor.isConditionMet(condition));
-  if (unmet !== undefined) throw new StudentProblem(`shows "${notice}" while "${unmet.text}" does not hold`);
+  const isMet = (goals: readonly string[]): boolean => parseGoals({ goals }).every((it) => executor.isConditionMet(it));
+  if (feedback.length > 0 && !feedback.some(({ conditions }) => isMet(conditions)))
+    throw new StudentProblem(`shows "${notice}" while its conditions do not hold`);
 }
 
 /** If the page has announced a dead end, runs on, and checks that the goals stay unmet and that nobody is elected. */

@@ -10,9 +10,11 @@ import { type Level, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { DEAD_END_REASON } from '../../../src/demo/lessons/pauses.ts';
 import * as playbackSpeed from '../../../src/demo/web/playback-speed.ts';
-import { checkAsStudent } from '../../../src/demo/web/student-check.ts';
+import { checkAsStudent, checkNotice } from '../../../src/demo/web/student-check.ts';
+import type { Player } from '../../../src/demo/web/player.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
+import { ADVICE_WALKS } from './advice-walks.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 const IS_COMPLETE = process.env['EVERYTHING'] === '1';
@@ -37,7 +39,7 @@ async function findProblems(level: Level, share = 0, fragment = level.name): Pro
 }
 
 test.each(LEVELS)(
-  'a student of $name reads only true messages, and never waits long',
+  'a student of $name reads no false statement, and never waits long',
   async (level) => {
     const share = LEVELS.indexOf(level) % 5 === 0 ? 0.001 : 0;
     expect(await findProblems(level, IS_COMPLETE ? 1 : share)).toBe('');
@@ -49,8 +51,88 @@ test('the check finds feedback that is shown before its conditions hold', async 
   // The page chooses feedback with this method, and the check does not use it.
   vi.spyOn(Executor.prototype, 'findEvidence').mockReturnValue([]);
   expect(await findProblems(findLevel('the-consistency-check'))).toMatch(
-    /shows "n2 repaired the log.* while "n1 has entry 4 of term 2" does not hold/,
+    /shows "The log is repaired.* while its conditions do not hold/,
   );
+});
+
+/** Makes a move or presses a button. `Run` is pressed again after a stop at a message. */
+async function takeStep(player: Player, step: string): Promise<void> {
+  if (step === 'Undo') return await player.undo();
+  if (step === 'Reset') return await player.reset();
+  if (step !== 'Run') return await player.runCommand(step);
+  do await playUntilPaused(player);
+  while (player.view.stop !== undefined);
+}
+
+test.each(LEVELS)(
+  'each piece of advice in $name is reached, and following it leads on',
+  async (level) => {
+    const texts = [...level.wrongAttempts, ...level.nearMisses].map(({ text }) => text);
+    const shownTexts = new Set<string>();
+    for (const walk of defined(ADVICE_WALKS[level.name], 'walks')) {
+      const player = await openPlayer(level.name);
+      let previousText: string | undefined;
+      for (const step of walk.split('; ')) {
+        if (player.view.isSolved) break;
+        if (step === 'Ignore') {
+          previousText = undefined;
+          continue;
+        }
+        await takeStep(player, step);
+        checkNotice(player, level, step === 'Run');
+        const text = texts.find((each) => player.view.notice.includes(each));
+        if (text === undefined) continue;
+        expect(text, `after "${step}" in "${walk}"`).not.toBe(previousText);
+        shownTexts.add((previousText = text));
+      }
+      expect(player.view.isSolved, walk).toBe(true);
+    }
+    expect(texts.filter((text) => !shownTexts.has(text))).toEqual([]);
+  },
+  240_000,
+);
+
+test.each([
+  ['an-unknown-outcome', 'crash n1; Run; set x 1 via n2; Run', /^Nothing more happens/],
+  ['elected-by-half', 'isolate n1; Run; Run', /^n3 has been elected/],
+  ['the-election-restriction', 'timeout n5; timeout n4; Run', /^n4 has been elected/],
+])('in %s, the notice after "%s" is about the present state', async (name, steps, notice) => {
+  const player = await openPlayer(name);
+  for (const step of steps.split('; ')) await takeStep(player, step);
+  expect(player.view.notice).toMatch(notice);
+});
+
+test('advice on a move that is made while time runs appears at once', async () => {
+  const player = await openPlayer('no-fsync');
+  player.setPlaying(true);
+  await player.runCommand('power cut');
+  await player.tick(100);
+  expect(player.view).toMatchObject({ isPlaying: false, notice: expect.stringContaining('All servers are down') });
+});
+
+test.each([
+  ['n2 leads now, and n1 is down. Act while n3 leads.', 'n2 is the leader of term 2.', /^$/],
+  ['n3 leads term 99.', 'Done.', /"n3 leads term 99" is false/],
+  ['n2 still leads term 99.', 'Done.', /"n2 leads term 99" is false/],
+  ['n3 is a candidate.', 'Done.', /"n3 is a candidate" is false/],
+  ['n3 has crashed.', 'Done.', /"n3 has crashed" is false/],
+  ['n3 has `x=1`.', 'Done.', /"n3 has `x=1`" is false/],
+  ['Go on.', 'n1 still leads.', /the solution shows "n1 still leads." while/],
+])('the check compares the feedback %j and the explanation %j with the servers', async (feedback, why, problem) => {
+  const source = `# Claims
+# cluster: 3 nodes, n1 n2 first
+# tools: crash, restart
+# text: Make n1 a follower.
+# goal: follower n1
+# hint: Restart it.
+# near-miss: leader n2; n1 crashed => ${feedback}
+# why: ${why}
+run until leader n1
+# solution
+crash n1
+run until leader n2
+restart n1`;
+  expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toMatch(problem);
 });
 
 const createSource = (goal: string): string => `# Elections without end
@@ -115,7 +197,7 @@ test('an old leader that commits after the new one has committed the same index 
   expect(player.view.isSolved).toBe(true);
 });
 
-test('a student of the example level in README.md reads only true messages', async () => {
+test('a student of the example level in README.md reads no false statement', async () => {
   const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
   const source = /```text level\n(.*?)```/s.exec(readme)?.[1] ?? '';
   expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toBe('');
