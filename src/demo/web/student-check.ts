@@ -30,10 +30,7 @@ const RUN_ONCE = 'Run';
 /** The statements about a server that the check can read, each with its test. */
 const CLAIMS = new Map<RegExp, (server: ServerState, detail: string | undefined) => boolean>([
   [/^(?:leads|(?:is the|is a|has been elected) leader)/, isLeading],
-  [
-    /^(?:leads|is in|(?:is the|is a|has been elected) leader of) term (\d+)/,
-    ({ currentTerm }, term) => currentTerm === Number(term),
-  ],
+  [/^(?:leads|is in|(?:is the|has been elected) leader of) term (\d+)/, (it, term) => it.currentTerm === Number(term)],
   [/^(?:is|becomes) a (candidate|follower)/, ({ role, status }, name) => role === name && status !== 'crashed'],
   [/^(?:is down|are down|has crashed)/, ({ status }) => status === 'crashed'],
   [/^has (?:\w+ed )?`(\w+=\w+)`/, ({ log }, command) => log.some((entry) => entry.command === command)],
@@ -104,7 +101,7 @@ export async function* checkAsStudent(
       );
       if (!result.hasPassed && ++failureCount <= FAILURES_SHOWN_MAX) yield result;
     }
-    const text = `On the page, ${chosen.length - failureCount} of ${chosen.length} sequences of offered moves end in a win or in advice, without a false plain statement about a server`;
+    const text = `On the page, ${chosen.length - failureCount} of ${chosen.length} sequences of offered moves end in a win or in advice. In the texts, only statements like "n2 leads term 2", "n1 is down" and "n3 has \`x=1\`" were checked`;
     yield { hasPassed: failureCount === 0, text };
   } finally {
     await player.close();
