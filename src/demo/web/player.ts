@@ -379,7 +379,6 @@ export class Player {
   async #perform(run: Run, action: Action): Promise<void> {
     const { result } = await run.runCommand(action);
     this.#stopEvents = this.view.scene?.lesson.stopEvents ?? [];
-    this.#findPauseReason = undefined;
     if (action.kind !== 'request' && action.kind !== 'change') return;
     const showOutcome = (outcome: string): void => {
       if (this.#run === run) this.#update({ lastOutcome: `\`${formatAction(action)}\` → ${outcome}` });

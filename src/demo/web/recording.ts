@@ -59,8 +59,7 @@ async function record(section: Section): Promise<Recording> {
         ({ status, message }) => status === 'inFlight' && section.shows.includes(message.rpc),
       );
       const speed = isBusy ? MESSAGE_SPEED : TIMER_SPEED;
-      for (; still.nowMs < endMs; hold(1))
-        still = { ...still, nowMs: Math.min(endMs, still.nowMs + STILL_MS * speed) };
+      for (; still.nowMs < endMs; hold(1)) still = { ...still, nowMs: Math.min(endMs, still.nowMs + STILL_MS * speed) };
     }
     if (caption === undefined) continue;
     still = { ...still, caption };

@@ -94,6 +94,8 @@ test.each(LEVELS)(
 
 test.each([
   ['an-unknown-outcome', 'crash n1; Run; set x 1 via n2; Run', /^Nothing more happens/],
+  ['a-command-applied-twice', 'del x; Run; Run; del x', /^$/],
+  ['no-fsync', 'power cut; restart all; Run; crash n2; crash n3; Run', /^Nothing more happens/],
   ['elected-by-half', 'isolate n1; Run; Run', /^n3 has been elected/],
   ['the-election-restriction', 'timeout n5; timeout n4; Run', /^n4 has been elected/],
 ])('in %s, the notice after "%s" is about the present state', async (name, steps, notice) => {

@@ -49,7 +49,7 @@ run until two leaders`,
 # hint: Crash n1 and two other servers, and let time run.
 # try: crash n1; crash n2 => leader; term 2 => The other three are still a majority, and elect a leader.
 # try: crash n3; crash n4; crash n5 => leader n1 in term 1; follower n2 => n1 can commit nothing now, but n2 still gets its heartbeats, so no election begins.
-# why: A server that is left starts one election after another, and never gets a third vote. It cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
+# why: Once three servers are down, a server that is left starts one election after another, and never gets a third vote. It cannot tell a crash from a partition: the others might have a leader. Without a majority, Raft stays safe but is **unavailable**. Six servers need four votes, so they too tolerate only two crashes.
 # reference: Raft §5.2
 run until leader n1
 run 100ms

@@ -33,7 +33,7 @@ run until any write lost`,
 # try: set x 1 via n1 => ok; n1 committed 2; leader n1 => The replies arrived, n1 committed the entry, and the client was told so.
 # near-miss: ok; leader n1 => The client got its response. Write again, and do not let n1 respond.
 # near-miss: waiting; copies 3; leader n1 => A majority stores your write, but n1 does not know that yet. Keep it from responding.
-# why: A crash kept the response from the client, but the entry had reached other logs. A new leader commits such an entry together with the no-op of its own term. A client that simply retries might have its command applied twice, so clients give each command a serial number.
+# why: A crash kept the response from the client, but the entry had reached other logs. If the leader has crashed, the next one commits such an entry together with the no-op of its own term. A client that simply retries might have its command applied twice, so clients give each command a serial number.
 # reference: Raft §8
 run until leader n1
 run 100ms
@@ -58,7 +58,7 @@ run until unknown write committed`,
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
 # try: heal => equal; leader n2 in term 2; not n1 rejected AppendEntries => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
 # near-miss: n1 has entry 4 of term 2; leader n2 in term 2; not n1 rejected AppendEntries => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
-# why: n1 had no entry that matched prevLogIndex and prevLogTerm. The leader lowered \`nextIndex\` until the check passed (ours skips several entries at once), and n1 replaced the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
+# why: A follower rejects a request unless it has prevLogTerm at prevLogIndex. The leader lowers \`nextIndex\` until the check passes (ours skips several entries at once), and the follower replaces the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # reference: Raft §5.3
 run until leader n1
 set x 1 via n1

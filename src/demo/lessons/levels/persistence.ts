@@ -12,7 +12,7 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # try: del x; run until ok; crash n1 => ok; 2 copies of entry 4 of term 1; n1 crashed; not two leaders => The client already had its response, so it had no reason to retry. Reset, and crash n1 as soon as a follower has the entry.
 # try: del x; crash n1 => ok; not 2 copies of entry 4 of term 1; n1 crashed; leader => n1 crashed before it sent the entry, so only the retry is applied. Reset, and let time run until a follower has the entry.
 # try: crash n1; del x => ok; not 1 copies of entry 4 of term 1; n1 crashed; leader => The command reached only the new leader, so it is in the log once. Reset, and send it while n1 leads.
-# near-miss: leader n1; waiting; 2 copies of entry 4 of term 1 => A follower has the entry, and the client has no response yet. What would make it retry now?
+# near-miss: leader n1; waiting; 2 copies of entry 4 of term 1; not n1 committed 4 => A follower has the entry, and the client has no response yet. What would make it retry now?
 # near-miss: leader n1; ok; n1 applied 3 => The client has its response, so it will not retry. Reset, press \`del x\` under the text, and crash n1 before it can respond.
 # why: The first attempt was committed, and deleted x. Then the retry was applied as well, and the client was told that x did not exist. With serial numbers, the state machine recognizes a retry and repeats its first response.
 # reference: Raft §8: clients assign a unique serial number to every command
@@ -38,7 +38,7 @@ run 3s`,
 # hint: Cut the power, and restart all servers. When there is a leader, get x.
 # try: crash n1; restart n1 => follower n1; n1 has entry 2 of term 1; not two leaders => A crash ends only the process. The operating system still has the entry, and writes it to the disk later.
 # near-miss: n1 crashed; n2 crashed; n3 crashed => All servers are down. Restart them, and see what is left in their logs.
-# near-miss: leader; n1 lacks entry 2 of term 1; not 1 copies of entry 2 of term 1; not term 2 => The committed entry is gone, and even the terms have started over. No client has noticed yet: get x.
+# near-miss: leader; n1 lacks entry 2 of term 1; not 1 copies of entry 2 of term 1; not term 2; not n2 crashed; not n3 crashed => The committed entry is gone, and even the terms have started over. No client has noticed yet: get x.
 # why: The entry was committed, but all of its copies were in memory, and one power cut erased them together. Replication protects against servers that fail independently. Only stable storage protects against all of them failing at once.
 # reference: Raft Figure 2: persistent state is updated on stable storage before responding to RPCs
 run until leader n1
