@@ -1,43 +1,342 @@
 /**
- * The essay on the front page, whose texts and scripts are in essay.json. A test checks them against the servers' state. The reader
- * sees the next section while a question is open, so the beginning of a section must not give the previous answer away.
+ * The essay on the front page. A test checks its texts against the state of the servers. The reader sees the next section while a
+ * question is open, so the beginning of a section must not give the previous answer away.
  */
-import content from './essay.json' with { type: 'json' };
+import type { Message } from '../../sim/time-travel/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
+
+type RingPart = 'ring' | 'timers';
+type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex';
 
 /** A section has one idea, one figure and one action. Its name is its address, which does not depend on its position. */
 export interface Section extends LessonSetup {
-  /** The words that choose the picture and its parts: `ring` or `logs`, names of RPCs, and the words that essay.css knows. */
-  readonly shows: string;
+  /** The picture (`ring` or `logs`), and those of its parts and RPCs that the text has introduced. */
+  readonly shows: readonly (RingPart | LogPart | 'terms' | Message['rpc'])[];
   /** The line under the picture before the script has been played. */
   readonly caption: string;
   /** The label of the button that plays the script, if there is no question. */
-  readonly action?: string | undefined;
+  readonly action?: string;
   /** The script lines that the figure plays. In `line => caption`, the caption appears when the line has finished. */
   readonly script: readonly string[];
 }
 
 /** The fields of a lesson that has no goals, and only shows a state. */
 export const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
-/** The essay runs the algorithm of Figure 2, without extensions and without no-op entries. */
-const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, extensions: [], omitsNoop: true } as const;
+/** The essay runs the algorithm of Figure 2, without extensions and without no-op entries. By default, n1 times out first. */
+const DEFAULTS = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true } as const;
 
-/** The sections that have a figure, in the order of the page. By default, n1 times out first, and n2 second. */
-export const SECTIONS: readonly Section[] = content.sections.map(
-  ({ question = [], timeoutOrder = [1, 2], ...rest }) => {
-    const [text, ...choices] = question;
-    return {
-      ...CLUSTER,
-      ...rest,
-      timeoutOrder,
-      ...(text !== undefined && { question: createQuestion(text, ...choices) }),
-    };
+const ELECTED = ['run until leader n1', 'run 20ms'];
+const WRITTEN = [...ELECTED, 'set x 1 via n1', 'run until ok', 'run until equal'];
+const FIGURE_8_A = [
+  'run until leader n5',
+  'set y 5 via n5',
+  'run 100ms',
+  'clock n2 slow',
+  'clock n3 slow',
+  'clock n4 slow',
+  'timeout n1',
+  ...ELECTED,
+  'partition n1 n2 | n3 n4 n5',
+  'set x 7 via n1',
+  'run 20ms',
+];
+const FIGURE_8_A_TO_C = [
+  'crash n1 => n1 crashes before `x=7` gets any further.',
+  'run until leader n5 => n5 wins term 3 with the votes of n3, n4 and itself.',
+  'isolate n5',
+  'set x 9 via n5',
+  'run until n5 has entry 2 of term 3 => **(b)** n5 appends `x=9` at the same index.',
+  'crash n5 => n5 crashes before `x=9` reaches anybody.',
+  'heal',
+  'cut n1>n4',
+  'restart n1',
+  'run until leader n1 => n1 restarts with its `commitIndex` at 0, and wins term 4.',
+  'run until 3 copies of entry 2 of term 2',
+  'run 20ms => **(c)** n1 has copied `x=7` to n3. It is on a majority.',
+];
+const FIGURE_8_C = [...FIGURE_8_A, ...FIGURE_8_A_TO_C.map((line) => line.replace(/ => .*/, ''))];
+
+const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section>)[] = [
+  {
+    name: 'tour-1',
+    title: 'How five servers agree',
+    text: 'These five servers act as one store. Each keeps its own copy of your data, and the one with the crown, the **leader**, decides the order of all writes. Nobody watches over them. What if the leader dies?',
+    shows: ['ring'],
+    prelude: ELECTED,
+    caption: 'Five key-value servers, simulated in your browser.',
+    action: 'Crash the leader',
+    script: ['crash n1 => n1 has crashed. There is no leader.', 'run until leader n2 => n2 is the new leader.'],
+    explanation:
+      'The other four chose a new leader, with nothing but messages that can be late or lost. The rules that they follow are called **Raft**. This page builds them up, one at a time.',
   },
-);
+  {
+    name: 'tour-2',
+    title: 'The election timeout',
+    text: 'Go back to the very beginning. Every server starts as a **follower**, which only responds. If it hears from nobody for its **election timeout**, it starts an election. Each election begins a new, numbered **term**.',
+    shows: ['ring', 'terms', 'timers'],
+    prelude: [],
+    caption: 'Each arc is what is left of a randomized timeout.',
+    question: createQuestion('Which server starts an election?', 'n1 (right)', 'n3', 'All five at once'),
+    script: ['run until candidate => n1 times out, and begins term 1.'],
+    explanation:
+      'The shortest timeout elapsed first. n1 became a **candidate**: it raised its term and voted for itself. Because the timeouts are randomized, one server usually has a head start (§5.2).',
+  },
+  {
+    name: 'tour-3',
+    title: 'Asking for votes',
+    text: 'In this run, n5 timed out first. It is a **candidate** for term 1: it votes for itself, and sends a **RequestVote** to all others. A server votes for at most one candidate per term, first come, first served.',
+    shows: ['ring', 'terms', 'timers', 'RequestVote'],
+    timeoutOrder: [5],
+    prelude: ['run until candidate', 'run 0.5ms'],
+    caption: 'Colour always means the term: blue is term 1.',
+    question: createQuestion('How many votes does n5 need in all?', 'Two', 'Three (right)', 'All five'),
+    script: [
+      'run until n2 voted for n5 => The others adopt term 1, and grant their votes.',
+      'run until leader n5 => The third vote makes n5 the leader.',
+    ],
+    explanation:
+      'Three of five are a **majority**: more than half of all servers, whether or not they are running. n5 need not wait for the other two, which might have crashed (§5.2).',
+  },
+  {
+    name: 'tour-4',
+    title: 'Two candidates',
+    text: 'Randomness can be unlucky. Here n2 timed out just before the RequestVote of n1 reached it. Both are candidates in term 1, and they compete for the remaining votes.',
+    shows: ['ring', 'terms', 'timers', 'RequestVote'],
+    prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
+    caption: 'Each candidate has its own vote so far.',
+    question: createQuestion('Can both become leader of term 1?', 'Yes', 'No (right)'),
+    script: [
+      'run until leader n1 => n1 has three votes. Too few are left for n2.',
+      'run until follower n2 => n2 hears from the winner, and follows it.',
+    ],
+    explanation:
+      'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader. If the votes split so that nobody wins, a timeout starts the next term (§5.2).',
+  },
+  {
+    name: 'tour-5',
+    title: 'A quiet day',
+    text: 'n1 leads, and no client has anything to write. But the election timers of the followers never stop. If one of them runs out, that follower starts an election.',
+    shows: ['ring', 'terms', 'timers', 'heartbeat'],
+    prelude: ELECTED,
+    caption: 'The arcs are running down.',
+    question: createQuestion('What prevents another election?', 'A fixed time in office', 'More messages (right)'),
+    script: [
+      'run 31ms => n1 sends a heartbeat to every follower.',
+      'run 10ms => Each heartbeat has filled an arc again.',
+      'run 55ms',
+    ],
+    explanation:
+      'The leader sends **heartbeats** at intervals much shorter than the election timeout, and each restarts the timer of a follower. A term has no fixed length: it lasts until somebody times out (§5.2).',
+  },
+  {
+    name: 'tour-9',
+    title: 'When the leader crashes',
+    text: 'Now you can explain the crash at the top of this page. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
+    shows: ['ring', 'terms', 'timers', 'heartbeat', 'RequestVote'],
+    prelude: ELECTED,
+    caption: 'n1 leads term 1.',
+    question: createQuestion('How do the followers find out?', 'From n1', 'By timeout (right)', 'From a client'),
+    script: [
+      'crash n1 => n1 has crashed, and its heartbeats stop.',
+      'run until candidate => n2 times out first, and begins term 2.',
+      'run until leader n2 => n2 has three votes, and leads term 2.',
+    ],
+    explanation:
+      'They never know for sure: a crashed leader and an unreachable one are equally silent. A timer runs out, and a new term begins. Five servers keep working with any two down, because three are still a majority (§5.2).',
+  },
+  {
+    name: 'tour-6',
+    title: 'The log',
+    text: 'A leader exists to put writes in order. Every server keeps a **log**, drawn here as a row. Each **entry** has an **index**, its position, and holds a command and the term in which a leader received it. You are the client.',
+    shows: ['logs', 'terms'],
+    prelude: ELECTED,
+    caption: 'The same five servers. Their logs are still empty.',
+    action: 'Write x=1',
+    script: [
+      'set x 1 via n1',
+      'run until copies 1 => n1 appends `x=1` at index 1. The number above it is the term.',
+      'run until copies 2 => AppendEntries carries it to the followers.',
+      'run until copies 5 => All five logs hold the same entry.',
+    ],
+    explanation:
+      'The leader appends the command to its own log, and sends it to each follower in an **AppendEntries** message. Entries flow only from the leader to the followers (§5.3). A heartbeat is simply an AppendEntries without entries.',
+  },
+  {
+    name: 'tour-7',
+    title: 'Committing an entry',
+    text: 'A client has sent `y=2`. Only n1 has the entry, so a crash could still lose it. n1 answers the client when that can no longer happen: when the entry is **committed**. The links to n4 and n5 are slow.',
+    shows: ['logs', 'terms', 'commitment'],
+    prelude: [...WRITTEN, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set y 2 via n1', 'run until copies 1'],
+    caption: 'An entry is dashed until its server knows that it is committed. Then it is filled.',
+    question: createQuestion('How many copies does n1 wait for?', 'One', 'Three (right)', 'All five'),
+    script: [
+      'run until copies 3 => n2 and n3 store `y=2`, and reply.',
+      'run until ok => n1 commits `y=2`, and answers the client.',
+    ],
+    explanation:
+      'An entry is committed once the leader that created it has replicated it on a majority. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
+  },
+  {
+    name: 'tour-8',
+    title: 'Applying an entry',
+    text: 'A server **applies** an entry by executing it in its **state machine**, here its copy of the data. That cannot be undone, so it stops at its `commitIndex`, the highest index that it knows to be committed.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex', 'stateMachine'],
+    prelude: [...WRITTEN, 'set y 2 via n1', 'run until ok'],
+    caption: 'The bar marks the `commitIndex` of a server. Only n1 has applied `y=2`.',
+    question: createQuestion('Whom must n2 hear from to apply `y=2`?', 'The leader (right)', 'A majority', 'A client'),
+    script: [
+      'run until y = 2 on n2 => The next heartbeat arrives, and n2 applies `y=2`.',
+      'run until equal => All five have applied the same commands.',
+    ],
+    explanation:
+      'Only the leader counts copies. It puts its `commitIndex` in every AppendEntries, heartbeats included, so followers learn of a commit a little later. All apply the same entries in the same order, and reach the same state (§5.3).',
+  },
+  {
+    name: 'tour-11',
+    title: 'Two leaders',
+    text: 'Networks fail too. This time n1 did not crash, but was isolated. It still acts as the leader of term 1, while the others have elected n2 for term 2. Next, the links are repaired.',
+    shows: ['ring', 'terms', 'timers', 'heartbeat'],
+    prelude: [...WRITTEN, 'isolate n1', 'run until leader n2', 'run 20ms'],
+    caption: 'The red marks are cut links.',
+    question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
+    script: ['heal => The links work again.', 'run until follower n1 => n1 learns of term 2, and becomes a follower.'],
+    explanation:
+      'Every message carries the term of its sender. A server rejects requests from an earlier term. When it sees a later term, it adopts that term and becomes a follower. Terms act as a logical clock (§5.1).',
+  },
+  {
+    name: 'tour-12',
+    title: 'Two entries for one index',
+    text: 'Suppose that clients kept writing while n1 was isolated. One sent `y=2` to n1, and another sent `z=3` to n2. Each leader put its entry at index 2. Again, the links are about to be repaired.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex'],
+    prelude: [
+      ...WRITTEN,
+      'isolate n1',
+      'set y 2 via n1',
+      'run until leader n2',
+      'run 20ms',
+      'set z 3 via n2',
+      'run until n5 committed 2',
+      'run 20ms',
+    ],
+    caption: 'n1 holds `y=2` of term 1, and the others hold `z=3` of term 2.',
+    question: createQuestion('What becomes of `y=2`?', 'It is replicated', 'It is overwritten (right)'),
+    script: [
+      'heal',
+      'run until follower n1 => The links work again, and n1 steps down.',
+      'run until equal => n1 deletes `y=2`, and stores `z=3` instead.',
+    ],
+    explanation:
+      'Two entries **conflict** if they have the same index and different terms. The follower deletes its own and all after it, and takes the leader’s (§5.3). `y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
+  },
+  {
+    name: 'tour-13',
+    title: 'A follower that is behind',
+    text: 'In another run, n5 has missed `y=2`. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send there, is 3. So its AppendEntries says: “Continue after index 2, which has term 1.”',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex', 'nextIndex', 'AppendEntries'],
+    prelude: [
+      ...WRITTEN,
+      'cut n1>n5',
+      'cut n2>n5',
+      'set y 2 via n1',
+      'run until n2 committed 2',
+      'timeout n2',
+      'run until leader n2',
+      'run 20ms',
+      'heal',
+      'set z 3 via n2',
+      'run until copies 1',
+    ],
+    caption: 'n2 keeps a `nextIndex` for each follower. Here you see the one for n5.',
+    question: createQuestion('What does n5 do with this request?', 'Accepts it', 'Buffers it', 'Rejects it (right)'),
+    script: [
+      'run until n5 in term 2',
+      'run 1ms => n5 has no entry at index 2, and rejects the request.',
+      'run 2ms => n2 lowers `nextIndex` to 2, and tries again.',
+      'run until n5 has entry 3 of term 2',
+      'run 10ms => Index 1 matches, so n5 accepts both entries.',
+    ],
+    explanation:
+      'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
+  },
+  {
+    name: 'tour-10',
+    title: 'Who can be elected',
+    text: 'Followers copy the log of their leader, so it matters who leads. In this run, `y=2` is committed, but n4 and n5 have missed it. Now n1 has crashed, and n5 is about to time out.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex', 'RequestVote'],
+    prelude: [...WRITTEN, 'partition n1 n2 n3 | n4 n5', 'set y 2 via n1', 'run 100ms', 'crash n1', 'heal'],
+    caption: 'Four servers are running. n5 needs three votes.',
+    question: createQuestion('Will n5 win this election?', 'Yes', 'No (right)'),
+    script: [
+      'timeout n5',
+      'run until candidate n5 => n5 asks for votes in term 2.',
+      'run 30ms => n4 grants its vote, but n2 and n3 refuse. Two votes are not enough.',
+    ],
+    explanation:
+      'A server refuses its vote if its own log is more **up-to-date**: the later last term wins, and on a tie, the longer log. Every majority includes a server with the committed `y=2`, so no candidate without it can win (§5.4.1). n2 or n3 will win a later term.',
+  },
+  {
+    name: 'tour-15',
+    title: 'Figure 8: an old entry',
+    text: 'One rule is still missing, and the paper shows why in Figure 8. It begins harmlessly: n1 leads term 2, and has copied `x=7` to n2. Then two leaders crash in a row. Keep your eye on index 2.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex'],
+    timeoutOrder: [5, 1],
+    prelude: FIGURE_8_A,
+    caption: '**(a)** `x=7` of term 2 is on two servers.',
+    action: 'Play (a) to (c)',
+    script: FIGURE_8_A_TO_C,
+    explanation:
+      'Three of five servers store `x=7`, and the leader knows it. Yet n1 commits nothing: all its entries are from earlier terms, and it now leads term 4. `x=7` stays dashed everywhere. Is n1 too careful?',
+  },
+  {
+    name: 'tour-16',
+    title: 'Figure 8: one ending',
+    text: 'This is (c) again. `x=7` of term 2 is on a majority, and n5 has a different entry at that index, of term 3. Next, n1 crashes once more, and n5 comes back.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex', 'RequestVote'],
+    timeoutOrder: [5, 1],
+    prelude: FIGURE_8_C,
+    caption: '**(c)** `x=7` is on n1, n2 and n3.',
+    question: createQuestion('Can `x=7` still be lost?', 'Yes (right)', 'No'),
+    script: [
+      'crash n1',
+      'restart n5',
+      'run 100ms => n1 crashes, and n5 restarts.',
+      'run until leader n5 => n5 wins term 5: its last entry has the latest term.',
+      'run until 4 copies of entry 2 of term 3 => **(d)** n5 overwrites `x=7` with `x=9`.',
+    ],
+    explanation:
+      'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
+  },
+  {
+    name: 'tour-17',
+    title: 'Figure 8: another ending',
+    text: 'Go back to (c) once more. This time n1 stays up a little longer, and you send it a write. That gives n1 something new: an entry of its own term.',
+    shows: ['logs', 'terms', 'commitment', 'commitIndex'],
+    timeoutOrder: [5, 1],
+    prelude: FIGURE_8_C,
+    caption: '**(c)** `x=7` is on n1, n2 and n3.',
+    action: 'Write in term 4',
+    script: [
+      'set z 1 via n1',
+      'run until copies 1 => n1 appends `z=1` in term 4.',
+      'run until copies 3 => `z=1` reaches a majority.',
+      'run until n1 committed 3 => **(e)** n1 commits `z=1`, and `x=7` with it.',
+    ],
+    explanation:
+      'A majority of logs now ends in term 4, so n5 cannot win, and everything up to `z=1` is committed (§5.4.2). Unlike the leaders on this page, a real one does not wait for a client: it begins its term with an empty **no-op** entry, which takes it straight to (e) (§8).',
+  },
+];
+
+/** The sections that have a figure, in the order of the page. */
+export const SECTIONS: readonly Section[] = CONTENTS.map((content) => ({ ...DEFAULTS, ...content }));
 
 /** All sections. The last one has no figure, but lists the safety properties and the ways to go on. */
 export const ESSAY: readonly LessonSetup[] = [
   ...SECTIONS,
-  { ...CLUSTER, timeoutOrder: [], prelude: [], ...content.ending },
+  {
+    ...DEFAULTS,
+    name: 'tour-14',
+    title: 'What Raft guarantees',
+    text: 'Together, these rules keep the five **safety properties** of Figure 3 true at all times, however servers crash and messages are delayed, lost or reordered. The first four lead to the fifth, which is what clients rely on.',
+    prelude: [],
+  },
 ];
-export const WAYS_ON = content.ways;

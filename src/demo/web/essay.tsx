@@ -1,7 +1,7 @@
 /** The front page: an essay in sections, each with one figure and one action. */
 import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
-import { ESSAY, type Section, SECTIONS, WAYS_ON } from '../lessons/essay.ts';
+import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
 import { PROPERTIES } from '../lessons/rules.ts';
 import { type QuestionState, useClassroom } from './classroom.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
@@ -132,7 +132,7 @@ function Experiment(
         </div>
         {!isDone && (
           <small>
-            {hasActed ? waitingText : `${question ? 'Make a prediction' : 'Press the button'}, and the run begins.`}
+            {hasActed ? waitingText : 'The explanation appears here after the run.'}
             {question && !hasActed && !isWithheld && <button onClick={() => choose('')}>Show me</button>}
           </small>
         )}
@@ -152,18 +152,26 @@ function Ending(): ReactNode {
         ))}
       </ol>
       <nav className="ways" aria-label="Where to go next">
-        {WAYS_ON.map(({ title, text, links, commands }) => (
-          <div key={title}>
-            <h3>{title}</h3>
-            <p>{text}</p>
-            {links.map(([label, href], i) => (
-              <a key={href} className={i === 0 ? 'button primary' : 'button'} href={href}>
-                {label}
-              </a>
-            ))}
-            {commands !== '' && <pre>{commands}</pre>}
-          </div>
-        ))}
+        <div>
+          <h3>Break the rules</h3>
+          <p>In the levels you cause the faults yourself, and see what goes wrong when a rule is switched off.</p>
+          <a className="button primary" href="#crash-the-leader">
+            Play level 1
+          </a>
+          <a className="button" href="#figure-8">
+            Switch the last rule off
+          </a>
+        </div>
+        <div>
+          <h3>Run a real cluster</h3>
+          <p>The same servers in your terminal, with real threads and disks, and keys that crash them.</p>
+          <pre>npx oxide-kv demo</pre>
+        </div>
+        <div>
+          <h3>Write your own Raft</h3>
+          <p>The lab gives you the skeleton of a server, and attacks your code with crashes and partitions.</p>
+          <pre>{'npx oxide-kv lab init\nnpx oxide-kv lab'}</pre>
+        </div>
       </nav>
       <PaperReference />
     </>

@@ -41,7 +41,7 @@ export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () =>
   };
   const toggle = (): void => seek(index === lastIndex ? 0 : index, !isPlaying);
   return (
-    <figure ref={ref} className="figure" data-shows={section.shows} aria-busy={still === undefined}>
+    <figure ref={ref} className="figure" data-shows={section.shows.join(' ')} aria-busy={still === undefined}>
       <div className="picture" role="img" aria-label={description}>
         {recording && still && <Picture shows={section.shows} {...{ recording, still }} />}
       </div>
@@ -53,7 +53,7 @@ export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () =>
         <label>
           {marks.map((i) => (
             <i key={i} style={{ left: `${(100 * i) / lastIndex}%` }}>
-              {/\((\w)\)\*/.exec(at(stills, i).caption)?.[1] ?? '·'}
+              {/\((\w)\)\*/.exec(at(stills, i).caption)?.[1]}
             </i>
           ))}
           <input
@@ -117,7 +117,7 @@ function usePlayback(lastIndex: number, isInView: boolean, onEnd: (() => void) |
 }
 
 /** Draws the ring or the logs, with only the parts that the section shows. */
-function Picture(props: { shows: string; recording: Recording; still: Still }): ReactNode {
+function Picture(props: { shows: Section['shows']; recording: Recording; still: Still }): ReactNode {
   const { shows, recording, still } = props;
   const { trace, stills } = recording;
   const frame = at(trace, still.frameIndex);
@@ -125,7 +125,9 @@ function Picture(props: { shows: string; recording: Recording; still: Still }): 
     const pending = frame.pending.filter(({ message, status }) => shows.includes(message.rpc) && status !== 'lost');
     // The ring prints `faults` below a role. No server in a ring has any, so that line is free for the votes.
     const servers = frame.servers.map((each) =>
-      each.role === 'candidate' && shows.includes('Vote') ? { ...each, faults: [`votes: ${each.votes.length}`] } : each,
+      each.role === 'candidate' && shows.includes('RequestVote')
+        ? { ...each, faults: [`votes: ${each.votes.length}`] }
+        : each,
     );
     return <Cluster trace={trace} frame={{ ...frame, servers, pending }} nowMs={still.nowMs} />;
   }
