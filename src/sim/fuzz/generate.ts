@@ -15,20 +15,7 @@ import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 
-/**
- * The kinds of faults, which nemesis.ts and disk-faults.ts implement. Changing their order would change the run of every known
- * seed.
- */
-const FAULT_KINDS = [
-  'partition',
-  'flappingPartition',
-  'failLeaders',
-  'lossyLinks',
-  'stalledLinks',
-  'reconnect',
-  'pause',
-  'drift',
-  'crash',
+const DISK_FAULTS = [
   'powerCut',
   'powerCutAll',
   'powerCutInDiskCall',
@@ -40,20 +27,40 @@ const FAULT_KINDS = [
   'slowDisk',
   'ignoredSyncs',
   'crashAfterTruncation',
+] as const;
+
+/**
+ * The faults that all profiles choose from. nemesis.ts and disk-faults.ts implement them. Changing their order would change the
+ * run of every known seed.
+ */
+const COMMON_FAULTS = [
+  'partition',
+  'flappingPartition',
+  'failLeaders',
+  'lossyLinks',
+  'stalledLinks',
+  'reconnect',
+  'pause',
+  'drift',
+  'crash',
+  ...DISK_FAULTS,
   'wipe',
   'replace',
   'bitRot',
   'members',
   'transfer',
-  'fullDisks',
-  'noDescriptors',
-  'isolateLeader',
-  'corruptLog',
-  'corruptAfterTruncation',
-  'corruptSeveral',
 ] as const;
 
-export type FaultKind = (typeof FAULT_KINDS)[number] | 'refusals';
+/** Faults that occur only in the profiles that add them. */
+type ProfileOnlyFault =
+  | 'fullDisks'
+  | 'noDescriptors'
+  | 'isolateLeader'
+  | 'corruptLog'
+  | 'corruptAfterTruncation'
+  | 'corruptSeveral';
+
+export type FaultKind = (typeof COMMON_FAULTS)[number] | ProfileOnlyFault | 'refusals';
 
 /** The ordinary adversity of the profile `steady`, which steady.ts implements. */
 const STEADY_FAULT_KINDS = ['slowDisk', 'pause', 'reconnect', 'expiry', 'snapshot', 'lists', 'burst'] as const;
@@ -112,33 +119,10 @@ const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper' | 'steady'>,
   lease: ['members', 'replace', 'wipe', 'ignoredSyncs', 'bitRot'],
   damage: ['members', 'replace', 'wipe', 'ignoredSyncs'],
 };
-/** Faults that occur only in the profiles that list them in `EXTRA_FAULTS`. */
-const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
-  'fullDisks',
-  'noDescriptors',
-  'isolateLeader',
-  'corruptLog',
-  'corruptAfterTruncation',
-  'corruptSeveral',
-];
+
 /** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
 const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
-  disk: [
-    'powerCut',
-    'powerCutAll',
-    'powerCutInDiskCall',
-    'powerCutAfterSend',
-    'ioError',
-    'shortWrite',
-    'dropPages',
-    'fullDisk',
-    'slowDisk',
-    'ignoredSyncs',
-    'crashAfterTruncation',
-    'bitRot',
-    'fullDisks',
-    'noDescriptors',
-  ],
+  disk: [...DISK_FAULTS, 'bitRot', 'fullDisks', 'noDescriptors'],
   membership: ['members', 'members', 'members', 'replace', 'failLeaders', 'crash', 'partition', 'transfer', 'pause'],
   lease: ['pause', 'pause', 'drift', 'partition', 'stalledLinks', 'failLeaders', 'slowDisk', 'transfer'],
   damage: [
@@ -181,14 +165,14 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     jitterMs: random.fraction() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS_LINK,
   };
-  const commonFaults = FAULT_KINDS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const kindChance = profile === 'damage' ? 0.15 : 0.5;
-  const kinds = commonFaults.filter((kind) => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind));
+  const isChosen = (kind: FaultKind): boolean => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind);
+  const kinds: FaultKind[] = COMMON_FAULTS.filter(isChosen);
   const mayDamageMajority = profile === 'damage' && (size === 2 || random.chance(0.6));
   const spareCount = profile === 'membership' || (mayDamageMajority && random.chance(0.5)) ? random.int(1, 4) : 0;
-  const extraFaults = [...(EXTRA_FAULTS[profile] ?? [])];
-  if (mayDamageMajority) extraFaults.push('corruptSeveral');
-  if (mayDamageMajority && spareCount > 0) extraFaults.push('members', 'members', 'members', 'members', 'replace');
+  kinds.push(...(EXTRA_FAULTS[profile] ?? []));
+  if (mayDamageMajority) kinds.push('corruptSeveral');
+  if (mayDamageMajority && spareCount > 0) kinds.push('members', 'members', 'members', 'members', 'replace');
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
   const clientCount = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
@@ -227,7 +211,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     ),
     hasScans: random.chance(0.2),
     clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
-    faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }, seedName),
+    faults: kinds.length === 0 ? [] : addRefusals(generateFaults(random, kinds, faultPhaseMs, electionMs), seedName),
   };
 }
 
@@ -368,20 +352,14 @@ function generateFaultyLinkQuality(baseQuality: LinkQuality, random: Random, ele
 }
 
 function generateFaults(
-  options: {
-    readonly faultPhaseMs: number;
-    readonly electionMs: number;
-    readonly random: Random;
-    readonly kinds: readonly FaultKind[];
-  },
-  seedName: string,
+  random: Random,
+  kinds: readonly FaultKind[],
+  phaseMs: number,
+  electionMs: number,
 ): readonly PlannedFault<FaultKind>[] {
-  const { faultPhaseMs: phaseMs, electionMs, random, kinds } = options;
-  if (kinds.length === 0) return [];
   const count = random.int(0, Math.floor(phaseMs / (electionMs * random.pick([0.5, 1, 4]))));
   const times = Array.from({ length: count }, () => random.fraction() * phaseMs).toSorted((a, b) => a - b);
-  const faults = times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
-  return addRefusals(faults, seedName);
+  return times.map((atMs, i) => ({ number: i + 1, atMs, kind: random.pick(kinds) }));
 }
 
 /** Generates the duration of a fault in milliseconds, from a fraction of an election timeout up to several timeouts. */
