@@ -28,7 +28,7 @@ describe('replication', () => {
     network.step(1, { kind: 'campaign' });
     network.deliverAll();
     expect(network.leader?.id).toBe(1);
-    expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
+    expect(network.node(2).memoryLog.lastHash).toBe(network.node(1).memoryLog.lastHash);
     expect(rejectionCount).toBeLessThanOrEqual(4);
     // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
     expect(appendCount).toBeLessThanOrEqual(8);

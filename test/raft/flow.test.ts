@@ -93,7 +93,7 @@ describe('replication', () => {
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
     network.deliverAll();
-    expect(network.node(2).memoryLog.last.index).toBe(21);
+    expect(network.node(2).memoryLog.lastIndex).toBe(21);
   });
 
   it('limits the bytes in flight to the window', () => {
@@ -102,7 +102,7 @@ describe('replication', () => {
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
     network.deliverAll();
-    expect(network.node(2).memoryLog.last.index).toBe(21);
+    expect(network.node(2).memoryLog.lastIndex).toBe(21);
   });
 
   it('splits a long log into appends of bounded size', () => {
@@ -116,7 +116,7 @@ describe('replication', () => {
       expect(packet.message.entries.length).toBe(4);
     }
     network.deliverAll();
-    expect(network.node(2).memoryLog.last.index).toBe(41);
+    expect(network.node(2).memoryLog.lastIndex).toBe(41);
   });
 
   it('probes a silent follower once per heartbeat, without resending the entries', () => {

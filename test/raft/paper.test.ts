@@ -403,7 +403,7 @@ describe('§5.3 log replication', () => {
       network.deliverAll();
       expect(network.leader?.id).toBe(1);
       expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
-      expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
+      expect(network.node(2).memoryLog.lastHash).toBe(network.node(1).memoryLog.lastHash);
       expect(rejections).toBeLessThanOrEqual(rejectionsMax);
     },
   );

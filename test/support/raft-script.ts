@@ -224,15 +224,15 @@ class CoreCommands implements ScriptCluster<Packet> {
 function hasConverged(nodes: readonly Replica[]): boolean {
   const [first] = nodes;
   if (first === undefined) return true;
-  const { last } = first.memoryLog;
+  const { lastHash, lastIndex } = first.memoryLog;
   return nodes.every(
     (node) =>
-      node.memoryLog.last.hash === last.hash && node.status?.commit === last.index && node.appliedIndex === last.index,
+      node.memoryLog.lastHash === lastHash && node.raft?.status.commit === lastIndex && node.appliedIndex === lastIndex,
   );
 }
 
 function findCoreMismatch(node: Replica, expected: readonly string[]): string | undefined {
-  const { status } = node;
+  const status = node.raft?.status;
   if (status === undefined) return expected[0] === 'down' ? undefined : 'a node that is down';
   return findFieldMismatch(
     getConditionFields(status, {

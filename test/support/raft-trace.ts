@@ -47,7 +47,7 @@ export function classifyPacket(packet: Packet): string {
 export function formatLog(node: Replica): string {
   const { log } = node.disk;
   const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memoryLog;
-  const commit = node.status?.commit ?? node.disk.hardState.commit;
+  const commit = node.raft?.status.commit ?? node.disk.hardState.commit;
   const committed = entries.filter((entry) => entry.index <= commit).map(formatEntry);
   const uncommitted = entries.filter((entry) => entry.index > commit).map(formatEntry);
   const start = baseIndex > 0 ? [`(..${baseIndex}@${baseTerm})`] : [];
@@ -57,7 +57,7 @@ export function formatLog(node: Replica): string {
 
 /** Formats a node's state as one line, followed by a line for each follower if the node leads. */
 export function formatStatusLines(node: Replica): readonly string[] {
-  const { status } = node;
+  const status = node.raft?.status;
   if (status === undefined) return [`n${node.id} down`];
   const { role, term, vote, leader, commit, applied, last, durable } = status;
   const nodeLine = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${formatPosition(last)} durable=${durable}`;

@@ -375,8 +375,7 @@ export class CoreChecker {
 
   /** Checks that the last committed entry, and therefore every earlier one, is on the disks of a majority. */
   #checkDurable(): void {
-    const index = this.committedIndex;
-    const { hash } = at(this.#committedEntries, index);
+    const { index, hash } = this.lastCommitted;
     const hasEntry = (id: NodeId): boolean => {
       const { log, isMissingLostEntries } = at(this.#nodes, id - 1).disk;
       return log.baseIndex > index || log.hashAt(index) === hash || isMissingLostEntries;
@@ -394,8 +393,7 @@ export class CoreChecker {
    * (§5.4.1, §5.4.2).
    */
   #checkNoStaleNodeCanWin(): void {
-    const index = this.committedIndex;
-    const { hash } = at(this.#committedEntries, index);
+    const { index, hash } = this.lastCommitted;
     for (const candidate of this.#nodes) {
       const { log, isMissingLostEntries } = candidate.disk;
       if (log.baseIndex > index || log.hashAt(index) === hash || isMissingLostEntries) continue;

@@ -93,11 +93,6 @@ export class ModelLog {
     return this.#hashes.lastHash;
   }
 
-  /** The last position, with the hash of the log. */
-  get last(): { readonly index: LogIndex; readonly term: Term; readonly hash: number } {
-    return { index: this.lastIndex, term: this.lastTerm, hash: this.lastHash };
-  }
-
   /** Returns the hash of the log up to `index`, or undefined if `index` is after its end or before its base. */
   hashAt(index: LogIndex): number | undefined {
     return this.#hashes.at(index);

@@ -5,7 +5,7 @@
 import { defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, listMembers } from '../../../raft/membership.ts';
-import type { Event, Input, RaftStatus, Role } from '../../../raft/messages.ts';
+import type { Event, Input, Role } from '../../../raft/messages.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
@@ -109,10 +109,6 @@ export class Replica {
     this.shouldFailNextSync = false;
     this.isDiskFull = false;
     this.tickAtMs = Infinity;
-  }
-
-  get status(): RaftStatus | undefined {
-    return this.raft?.status;
   }
 
   /** The same as `raft`, but throws if the node is down. */

@@ -24,6 +24,7 @@ export function formatOutcome(outcome: RequestOutcome): string {
     case 'noopUncommitted':
       return 'rejected: nothing of this term is committed';
     case 'invalidChange':
+    case 'invalidTarget':
       return `rejected: ${reason.problem} n${reason.node}`;
     case 'storageFailed':
       return 'rejected: the disk failed';
@@ -31,8 +32,7 @@ export function formatOutcome(outcome: RequestOutcome): string {
       return reason.mayCommit ? 'unknown: no majority can write' : 'rejected: no majority can write';
     case 'transferring':
       return `rejected: leadership is being transferred to n${reason.to}`;
-    case 'invalidTarget':
-      return `rejected: ${reason.problem} n${reason.node}`;
+
     case 'transferAborted':
       return `rejected: n${reason.to} did not take over`;
     case 'tooManyReads':
