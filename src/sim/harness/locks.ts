@@ -88,12 +88,11 @@ export class LockTracker {
    * Handles an unconditional write to a key that may be a lock. A write by the holder renews the lock or sets its time to live.
    * After a write by another process, the key no longer counts as a lock.
    */
-  #recordRewrite(put: Put, { holder, atMs }: Caller): void {
+  #recordRewrite(put: Put, caller: Caller): void {
     const { key, ignoreLease } = put;
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
-    const ttlMs = decodeSingleKeyLeaseTtl(put) ?? Infinity;
-    if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
+    if (lock.holder === caller.holder) this.#recordAcquisition(put, caller);
     else this.#heldLocks.delete(key);
   }
 }
