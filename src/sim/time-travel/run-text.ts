@@ -100,17 +100,12 @@ export async function decodeRun(text: string): Promise<RecordedRun> {
   if (format !== FORMAT_VERSION)
     throw createDecodeError(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT_VERSION}`);
   if (computeChecksum(body) !== checksum) throw createDecodeError('it is damaged: its checksum is wrong');
-  const run = RUN_CODEC.decodeIfValid(await inflateRunBody(body));
+  const bytes = await unpackBytes(body).catch((cause: unknown) => {
+    throw createDecodeError('it cannot be unpacked', { cause });
+  });
+  const run = RUN_CODEC.decodeIfValid(bytes);
   if (run === undefined || !isValidRun(run)) throw createDecodeError('its contents are invalid');
   return run;
-}
-
-async function inflateRunBody(body: string): Promise<Uint8Array> {
-  try {
-    return await unpackBytes(body);
-  } catch (error) {
-    throw new OxideError('bad_request', 'Cannot read this run: it cannot be unpacked', { cause: error });
-  }
 }
 
 /** Deflates bytes and encodes them in base64url, so that they fit in a URL. */
@@ -147,8 +142,8 @@ async function pipeBytes(
   return new Uint8Array(Buffer.concat(parts));
 }
 
-function createDecodeError(reason: string): OxideError {
-  return new OxideError('bad_request', `Cannot read this run: ${reason}`);
+function createDecodeError(reason: string, options?: ErrorOptions): OxideError {
+  return new OxideError('bad_request', `Cannot read this run: ${reason}`, options);
 }
 
 function computeChecksum(body: string): string {
