@@ -4,14 +4,8 @@
  */
 import { formatWithOptions } from 'node:util';
 import { isObject } from '../../lib/validate.ts';
-import {
-  INSPECT_OPTIONS,
-  CodeErrorException,
-  truncateAndSanitize,
-  createConventionError,
-  formatValue,
-} from './code-error.ts';
-import type { Effect } from './protocol.ts';
+import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
+import type { CodeError, Effect } from './protocol.ts';
 import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
 
@@ -162,8 +156,8 @@ export class Sandbox {
     };
   }
 
-  #reject(message: string, remedy: string): never {
-    this.fail(createConventionError(message, remedy));
+  #reject(message: string, remedy: string, kind: CodeError['kind'] = 'convention'): never {
+    this.fail(new CodeErrorException({ kind, message, remedy }));
   }
 
   #record(effect: Effect): void {
@@ -174,13 +168,7 @@ export class Sandbox {
     this.effects.push(effect);
     if (++this.#callCount <= callsMax) return;
     const message = `The node calls io more than ${callsMax} times for one event.`;
-    this.fail(
-      new CodeErrorException({
-        kind: 'limit',
-        message,
-        remedy: 'Look for a loop or a recursion around this call that does not end.',
-      }),
-    );
+    this.#reject(message, 'Look for a loop or a recursion around this call that does not end.', 'limit');
   }
 
   #print(values: readonly unknown[]): void {
@@ -229,14 +217,8 @@ export class Sandbox {
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
     if (json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function')))
       JSON.stringify(value, checkMember);
-    if (json.length > JSON_CHARACTERS_MAX * this.#limitFactor)
-      this.fail(
-        new CodeErrorException({
-          kind: 'limit',
-          message: `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`,
-          remedy: 'Look for data that grows without end.',
-        }),
-      );
-    return json;
+    if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
+    const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;
+    return this.#reject(message, 'Look for data that grows without end.', 'limit');
   }
 }
