@@ -421,20 +421,17 @@ export const detectWrongCommit: Detector = (step, trace) => {
   if (index > state.log.length)
     return createFinding(step, `${raiseText}, beyond the end of its log.`, RULES.leaderCommit);
   const entry = at(state.log, index - 1);
-  const stepsWithEntry = [...listEarlierSteps(trace, step), step].filter((each) =>
-    isSameEntry(each.state.log[index - 1], entry),
-  );
+  const stepsSoFar = [...listEarlierSteps(trace, step), step];
+  const stepsWithEntry = stepsSoFar.filter((each) => isSameEntry(each.state.log[index - 1], entry));
   const nodesWithEntry = new Set(stepsWithEntry.map((each) => each.node));
   if (nodesWithEntry.size < trace.simulation.majority) {
-    const staleResponse = listEarlierSteps(trace, step)
-      .concat(step)
-      .find(
-        (each) =>
-          each.node === node &&
-          each.state.currentTerm === state.currentTerm &&
-          isStaleResponse(each) &&
-          !nodesWithEntry.has(each.receivedMessage?.from ?? node),
-      );
+    const staleResponse = stepsSoFar.find(
+      (each) =>
+        each.node === node &&
+        each.state.currentTerm === state.currentTerm &&
+        isStaleResponse(each) &&
+        !nodesWithEntry.has(each.receivedMessage?.from ?? node),
+    );
     const text = `n${node} commits ${formatEntry(entry)}, which has reached only ${nodesWithEntry.size} of ${trace.simulation.nodes.length} nodes (${formatNodes(nodesWithEntry)}).`;
     if (staleResponse !== undefined) {
       const detail = `In the marked step, it had received the response of n${staleResponse.receivedMessage?.from} to a request of an earlier term.`;
