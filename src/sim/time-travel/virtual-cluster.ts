@@ -145,7 +145,7 @@ export class VirtualCluster implements InteractiveCluster {
     }
     const sameInputText = data.identity.isNew ? 'the same key presses' : 'the same key presses and data';
     const text = `--seed ${options.seed} and ${sameInputText} give the same run`;
-    cluster.#log({ atMs: 0, node: 0, level: 1, kind: 'seed', text });
+    cluster.#log({ node: 0, level: 1, kind: 'seed', text }, 0);
     return cluster;
   }
 
@@ -179,7 +179,7 @@ export class VirtualCluster implements InteractiveCluster {
       run,
       isInstant,
       onChange: (wasStepIdle) => {
-        if (wasStepIdle) this.#log({ atMs: this.time.nowMs(), node: 0, level: 1, ...IDLE_STEP_EVENT });
+        if (wasStepIdle) this.#log({ node: 0, level: 1, ...IDLE_STEP_EVENT });
         this.#publishView();
       },
       shouldAutoAdvance:
@@ -321,7 +321,7 @@ export class VirtualCluster implements InteractiveCluster {
       const name = describeEnvelope(envelope, { id: from, term: 0, leader })?.name;
       if (name === undefined) continue;
       const text = `${MESSAGE_EVENT_TEXTS[action]} n${to}: ${name}`;
-      this.#log({ atMs: this.time.nowMs(), node: from, level: 1, kind: action, text });
+      this.#log({ node: from, level: 1, kind: action, text });
     }
     this.#publishView();
     return this.#run.scheduler.messages.heldMessages.length !== heldMessages.length;
@@ -426,7 +426,7 @@ export class VirtualCluster implements InteractiveCluster {
       getViewCommitIndex: () => findMostCommittedStatus(this.#buildPresentView().nodes)?.raft.commit ?? 0,
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPortNotice: (node, text) => {
-        this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
+        this.#log({ node, level: 0, kind: 'ports', text });
         this.#publishView();
       },
       onChange: () => this.#publishView(),
@@ -448,10 +448,10 @@ export class VirtualCluster implements InteractiveCluster {
       cluster: this.#data.identity.clusterName,
       getNodeSummary: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
-      onFirstClient: (node) => this.#log({ ...FIRST_CLIENT_EVENT, atMs: this.time.nowMs(), node }),
+      onFirstClient: (node) => this.#log({ ...FIRST_CLIENT_EVENT, node }),
     });
     const { portNotice } = this.#nodes.servers;
-    if (portNotice !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: portNotice });
+    if (portNotice !== '') this.#log({ node: 0, level: 0, kind: 'ports', text: portNotice }, 0);
   }
 
   /** Reports the request of an external client to the listeners, and returns a function that reports its response. */
@@ -471,7 +471,7 @@ export class VirtualCluster implements InteractiveCluster {
 
   /** Logs an action of a recorded run, which the user has not seen before. */
   #logReplayedAction(action: VirtualAction): void {
-    if (action.kind === 'command') this.#log({ ...USER_EVENT, atMs: this.time.nowMs(), text: action.text });
+    if (action.kind === 'command') this.#log({ ...USER_EVENT, text: action.text });
     if (action.kind === 'request') this.#clients.expectResponse(action.id, this.#reportClientRequest(action.request));
   }
 
@@ -485,7 +485,7 @@ export class VirtualCluster implements InteractiveCluster {
   #handleTurn(id: number, result: Extract<HostResult, { readonly kind: 'up' }>): void {
     const { scheduler } = this.#run;
     const { clock } = scheduler.node(id);
-    for (const event of result.events) this.#log({ ...event, node: id, atMs: clock.toTrueTime(event.atMs) });
+    for (const event of result.events) this.#log({ ...event, node: id }, clock.toTrueTime(event.atMs));
     const node = this.#nodes.find(id);
     if (node?.state === 'starting') {
       // Callers that await the node's start continue at this moment of virtual time.
@@ -506,14 +506,7 @@ export class VirtualCluster implements InteractiveCluster {
     if (node === undefined) return;
     if (node.state !== 'crashed') this.#clock.runClientCode(() => node.handleDown(reason));
     const detail = { kind: 'down', reason, isRequested: cause === 'requested' } as const;
-    this.#log({
-      atMs: this.time.nowMs(),
-      node: id,
-      level: 1,
-      kind: 'down',
-      text: `is down: ${reason}`,
-      detail,
-    });
+    this.#log({ node: id, level: 1, kind: 'down', text: `is down: ${reason}`, detail });
     this.#reportChange('event');
     this.#clients.handleNodeDown(id);
     this.#clients.setLeader(this.#run.scheduler.leader);
@@ -535,13 +528,13 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   #logAction(node: number, detail: ActionDetail, text: string): void {
-    this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: detail.kind, text, detail });
+    this.#log({ node, level: 0, kind: detail.kind, text, detail });
     this.#publishView();
   }
 
-  #log(event: Omit<PendingEvent, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
+  #log(event: Omit<PendingEvent, 'epochMs'> & Pick<ClusterEvent, 'node'>, atMs: number = this.time.nowMs()): void {
     if (this.#timeTravel.isReplayingShownEvents) return;
-    this.#events.add(event.node, { ...event, epochMs: event.atMs });
+    this.#events.add(event.node, { ...event, epochMs: atMs });
     // Simulated events are already in order, so the stream can be flushed at once.
     this.#events.end();
   }
