@@ -95,12 +95,10 @@ export const HISTORY_LIMITS: HistoryLimits = {
 /** A history that cannot be read. */
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  /** The number of the line, counted from 1. */
-  readonly line: number;
 
+  /** @param line the number of the line, counted from 1 */
   constructor(line: number, reason: string) {
     super(`Cannot read history at line ${line}: ${reason}`);
-    this.line = line;
   }
 }
 

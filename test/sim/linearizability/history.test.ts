@@ -130,7 +130,6 @@ describe('parseHistory() rejects', () => {
   ])('%s', (line, reason) => {
     const error = catchError(() => parseText(`${validLine}\n\n${line}\n${validLine}`));
     expect(error).toBeInstanceOf(HistoryError);
-    expect(error).toMatchObject({ line: 3 });
     expect(String(error)).toContain(`HistoryError: Cannot read history at line 3: ${reason}`);
   });
 
@@ -153,7 +152,7 @@ describe('parseHistory() rejects', () => {
       reader.push(encodeUtf8(validLine));
       reader.finish();
     });
-    expect(error).toMatchObject({ line: 3, message: `Cannot read history at line 3: ${reason}` });
+    expect(error).toMatchObject({ message: `Cannot read history at line 3: ${reason}` });
   });
 
   test('more steps than the limit', () => {
