@@ -7,7 +7,7 @@ import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../la
 import { describeCrash, formatMessage } from '../lab/report-text.ts';
 import { formatServers } from '../lessons/diagram-steps.ts';
 
-import { Prose } from './prose.tsx';
+import { formatText } from './prose.tsx';
 
 interface LabPanelProps {
   readonly failure: EmbeddedFailure;
@@ -54,9 +54,7 @@ function Finding(props: { title: string; texts: readonly string[]; children?: Re
         {props.title} {props.children}
       </small>
       {props.texts.map((text, i) => (
-        <p key={i}>
-          <Prose text={text} />
-        </p>
+        <p key={i}>{formatText(text)}</p>
       ))}
     </section>
   );
@@ -69,7 +67,7 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
       <small>{location === undefined ? 'The error' : `${location.file}:${location.line}`}</small>
       {location !== undefined && <pre>{location.source.trim()}</pre>}
       <p>
-        <b>{message}</b> <Prose text={remedy ?? ''} />
+        <b>{message}</b> {formatText(remedy ?? '')}
       </p>
       {lines.length > 0 && (
         <details>
@@ -107,11 +105,7 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
       )}
       {step !== undefined && <p>{describeInput(step, message)}</p>}
       {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
-      {changes.length > 0 && (
-        <p>
-          <Prose text={`→ ${changes.join(', ')}`} />
-        </p>
-      )}
+      {changes.length > 0 && <p>{formatText(`→ ${changes.join(', ')}`)}</p>}
       {step !== undefined && <p className="muted">{describeOutput(step)}</p>}
       {printedLines.length > 0 && <pre>{printedLines.join('\n')}</pre>}
       {position === lastPosition && (

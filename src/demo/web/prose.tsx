@@ -17,11 +17,6 @@ export function PaperReference(): ReactNode {
  * Renders a text inline. It formats `code` and **bold**, shows a phrase such as "term 3" in the colour of that Raft term, and links
  * a citation such as "§5.2" to its source.
  */
-export function Prose({ text }: { readonly text: string }): ReactNode {
-  return formatText(text);
-}
-
-/** Does the same as {@link Prose}, for use in an expression. */
 export function formatText(text: string): ReactNode {
   return text.split(MARKUP).map((part, i) => {
     if (i % 2 === 0) return part;

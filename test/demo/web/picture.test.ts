@@ -8,7 +8,7 @@ import { recordSection } from '../../../src/demo/web/recording.ts';
 import { Cluster } from '../../../src/demo/web/cluster.tsx';
 import { Inspector } from '../../../src/demo/web/inspector.tsx';
 import type { Player } from '../../../src/demo/web/player.ts';
-import { Prose } from '../../../src/demo/web/prose.tsx';
+import { formatText } from '../../../src/demo/web/prose.tsx';
 import { Votes } from '../../../src/demo/web/votes.tsx';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
@@ -124,7 +124,7 @@ test('replicas and votes are counted separately in both configurations of joint 
 });
 
 test('citations link to the paper or to the thesis', () => {
-  const html = renderToStaticMarkup(createElement(Prose, { text: 'See Figure 2 (§5.4.1, thesis §4.2.3).' }));
+  const html = renderToStaticMarkup(formatText('See Figure 2 (§5.4.1, thesis §4.2.3).'));
   expect(Array.from(html.matchAll(/href="[^"]*\/(.*?)".*?>(.*?)</g), ([, file, text]) => `${text}: ${file}`)).toEqual([
     'Figure 2: raft.pdf',
     '§5.4.1: raft.pdf',
