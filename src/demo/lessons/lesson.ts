@@ -23,8 +23,6 @@ export interface LessonSetup extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
   readonly title: string;
-  /** Whether the simulation is running when the lesson opens. By default, it is paused. */
-  readonly isRunning?: true;
   /** The script lines that set up the cluster before the student can act. */
   readonly prelude: readonly string[];
   /** The text that is shown beside the cluster view, at most 320 characters long. It may contain `code` and **bold** terms. */

@@ -124,7 +124,7 @@ export class Player {
     return this.#enqueue(async () => {
       try {
         const { scene, sharedPlaythrough } = await parseUrlFragment(fragment);
-        const isPlaying = canAutoplay && sharedPlaythrough === undefined && scene.lesson.isRunning === true;
+        const isPlaying = canAutoplay && sharedPlaythrough === undefined && scene.kind === 'free';
         const isOwnRun = sharedPlaythrough === undefined;
         await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH, {
           hintCount: 0,

@@ -44,7 +44,6 @@ const FREE_PLAY: LessonSetup = {
   timeoutOrder: [],
   extensions: [],
   prelude: ['run until leader', 'run 20ms'],
-  isRunning: true,
   text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
 };
 

@@ -72,7 +72,6 @@ export function listServerActions(
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
   const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
   const [isUp, isRunning] = [status !== 'crashed', status === 'running'];
-  const hasAllTools = scene.kind === 'free' || scene.kind === 'level';
   const candidates: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
     [isUp, 'Crash', 'c'],
     [!isUp || scene.kind === 'level', 'Restart', 'r'],
@@ -81,9 +80,9 @@ export function listServerActions(
     [isRunning, 'Freeze', 'z'],
     [status === 'frozen', 'Thaw', 'z'],
     [isRunning && role !== 'leader', 'Timeout', 't'],
-    [hasAllTools && isRunning, 'Snapshot'],
-    [hasAllTools && membership === 'learner', 'Promote'],
-    [hasAllTools && membership !== 'none', 'Remove'],
+    [isRunning, 'Snapshot'],
+    [membership === 'learner', 'Promote'],
+    [membership !== 'none', 'Remove'],
     [scene.kind === 'level', 'Wipe'],
     [scene.kind === 'level', 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
@@ -101,7 +100,7 @@ export function listServerActions(
     ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
     ),
-    ...requests.filter(({ key }) => isUp && (hasAllTools || key === 'w')),
+    ...(isUp ? requests : []),
     ...hardwareFaults,
   ];
 }
