@@ -167,10 +167,12 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
         if (fault !== 'cannot receive') network.cut(id, other);
       }
       return;
-    case 'slow':
+    case 'slow': {
       // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one entry at
-      // a time.
-      return scheduler.setDiskFaults(id, { ...HEALTHY_DISK, syncMs: (random.fraction() * plan.electionMs) / 5 });
+      // a time. Otherwise requests time out in its queue, and their retries keep that queue full.
+      const syncMsMax = Math.min(plan.electionMs, plan.nodeSettings.requestTimeoutMs / 4) / 5;
+      return scheduler.setDiskFaults(id, { ...HEALTHY_DISK, syncMs: random.fraction() * syncMsMax });
+    }
     default:
       return unreachable(fault);
   }

@@ -38,6 +38,7 @@ const SLOW_SEEDS: ReadonlySet<string> = new Set([
   'disk 7500396',
   'disk 7601217',
   'disk 7601512',
+  'disk 700349',
 ]);
 
 describe('the corpus', () => {
