@@ -33,6 +33,8 @@ export interface CommandSyntax {
   readonly name: string;
   /** The names of the arguments. Optional arguments come last and are in brackets, as in `['KEY', '[VALUE]']`. */
   readonly positionals: readonly string[];
+  /** Returns the hint for a user who has given this directory in place of a file. */
+  readonly getFileHint?: (directory: string) => string;
   readonly options: Options;
 }
 
@@ -150,7 +152,8 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
     }
   }
   checkPositionalCount(syntax, positionals);
-  for (const [i, name] of syntax.positionals.entries()) if (/FILE|TEXT/.test(name)) rejectDirectory(positionals[i]);
+  for (const [i, name] of syntax.positionals.entries())
+    if (/FILE|TEXT/.test(name)) rejectDirectory(positionals[i], syntax.getFileHint?.(positionals[i] ?? ''));
   for (const { name, placeholder } of specs) if (placeholder === 'FILE') rejectDirectory(values.get(name)?.at(-1));
   return new Args(positionals, values);
 }

@@ -26,6 +26,10 @@ const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
 /** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
+function getFileHint(directory: string): string {
+  return `Give the file of your node, such as ${join(directory, DEFAULT_FILE)}`;
+}
+
 export const command: CliCommand = {
   name: 'lab',
   positionals: ['[init|run]', '[FILE]'],
@@ -47,6 +51,7 @@ export const command: CliCommand = {
     'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
     'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
   },
+  getFileHint,
   async run(args, context) {
     if (args.positional(0) === 'init') return writeSkeleton(args, context);
     const isLive = args.positional(0) === 'run';
@@ -60,7 +65,7 @@ export const command: CliCommand = {
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
       );
-    rejectDirectory(path, `Give the file of your node, such as ${join(path, DEFAULT_FILE)}`);
+    rejectDirectory(path, getFileHint(path));
     if (isLive) return await runLive(path, args, context);
     const stopController = new AbortController();
     const { stopped, release } = watchForStop(context);
