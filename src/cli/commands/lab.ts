@@ -25,11 +25,11 @@ const SPINNER_FRAMES = '◐◓◑◒';
 const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
-/** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
 function getFileHint(directory: string): string {
   return `Give the file of your node, such as ${join(directory, DEFAULT_FILE)}`;
 }
 
+/** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
 export const command: CliCommand = {
   name: 'lab',
   positionals: ['[init|run]', '[FILE]'],
