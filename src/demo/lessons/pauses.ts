@@ -104,7 +104,8 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
   const attempts = level.wrongAttempts.filter(({ actions }) => matchesAttempt(actions, commands));
   return [...attempts, ...level.nearMisses].find(
     (each) =>
-      accountsFor(each, executor) && executor.findEvidence(parseGoals({ goals: each.conditions })) !== undefined,
+      statesAllExceptions(each, executor) &&
+      executor.findEvidence(parseGoals({ goals: each.conditions })) !== undefined,
   );
 }
 
@@ -112,7 +113,7 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
  * A text takes for granted that nobody leads, and that the servers which it names are running. Its conditions must state every
  * exception. A forgotten condition therefore hides a text, instead of making it false.
  */
-function accountsFor({ conditions, text }: Feedback, { time }: Executor): boolean {
+function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor): boolean {
   const servers = time.trace().at(-1)?.servers ?? [];
   const isStated = (pattern: string): boolean => conditions.some((each) => new RegExp(`^${pattern}$`).test(each));
   if (servers.some(({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`)))
