@@ -17,6 +17,7 @@ export class Candidate implements RoleState {
   readonly #transitions: Transitions;
   /** The term of the election. */
   readonly #term: Term;
+  readonly #request: MessageBody;
   readonly #votes: { readonly from: NodeId; readonly granted: boolean }[] = [];
 
   /**
@@ -30,17 +31,18 @@ export class Candidate implements RoleState {
     this.#core = core;
     this.#transitions = transitions;
     this.#term = isPreVote ? core.term + 1 : core.term;
-    // A real vote request is sent only once the candidate's term and log are durable. A candidate that forgot its term in a crash
-    // could win the same term twice, with two different logs. A pre-vote request does not have to wait for a write.
-    const { last } = core.log;
-    const body: MessageBody =
-      transfer === undefined ? { kind: 'vote', isPreVote, last } : { kind: 'vote', isPreVote, last, transfer };
-    for (const peer of core.peers.filter((id) => isVoter(core.log.config, id))) {
-      if (isPreVote) core.send(peer, body, this.#term);
-      else core.sendWhenDurable(peer, body, this.#term);
-    }
+    this.#request = { kind: 'vote', isPreVote, last: core.log.last, ...(transfer !== undefined && { transfer }) };
+    for (const peer of core.peers) this.requestVote(peer);
     // The candidate's own vote counts only once it is durable, like any other vote.
     core.sendWhenDurable(core.id, { kind: 'voteReply', isPreVote, granted: true }, this.#term);
+  }
+
+  requestVote(peer: NodeId): void {
+    if (!isVoter(this.#core.log.config, peer)) return;
+    // A real vote request is sent only once the candidate's term and log are durable. A candidate that forgot its term in a crash
+    // could win the same term twice, with two different logs. A pre-vote request does not have to wait for a write.
+    if (this.kind === 'preCandidate') this.#core.send(peer, this.#request, this.#term);
+    else this.#core.sendWhenDurable(peer, this.#request, this.#term);
   }
 
   get grantingVoters(): readonly NodeId[] {

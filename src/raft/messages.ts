@@ -212,6 +212,8 @@ export type Input =
   | { readonly kind: 'snapshotSent'; readonly peer: NodeId; readonly ok: boolean }
   /** The connections to a peer have closed, and its address refuses a new one. The peer has probably ended, but it may be alive. */
   | { readonly kind: 'connectionRefused'; readonly peer: NodeId }
+  /** A peer accepts messages again, and earlier ones may be lost. A candidate repeats its request to that peer (§5.1). */
+  | { readonly kind: 'reconnected'; readonly peer: NodeId }
   /** The connection to a peer broke, and the messages in flight are lost. */
   | { readonly kind: 'unreachable'; readonly peer: NodeId };
 

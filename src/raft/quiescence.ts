@@ -87,6 +87,7 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
     case 'rejectedByPeers':
     case 'applied':
     case 'busy':
+    case 'reconnected':
     case 'compact':
     case 'snapshotPart':
     case 'snapshotSent':

@@ -36,6 +36,17 @@ test('the first initial member does not disturb the leader when it restarts', ()
   expect(newLeader.runningNode.status().raft.term).toBe(term);
 });
 
+test('the first election needs no timeout, whenever a new connection loses its messages', () => {
+  for (let resetMs = 0; resetMs < 30; resetMs += 0.5) {
+    const raft = { ...SERVER_TIMING, electionMs: 60_000 };
+    const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true, raft });
+    network.run(resetMs);
+    for (const other of [2, 3]) network.reconnect(1, other);
+    network.run(500);
+    expect([network.leader?.id, network.leader?.runningNode.summary.term], `reset at ${resetMs} ms`).toEqual([1, 1]);
+  }
+});
+
 function createNetwork(nodes: number): NodeNetwork {
   return new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
 }
