@@ -67,7 +67,16 @@ test('the signal of a lock that expired during a pause is aborted as soon as the
   expect(lockClient.signal?.aborted).toBe(true);
 });
 
-test('a lock is renewed after a third of its TTL, and its signal is aborted two thirds of a TTL after the last renewal', async () => {
+test('a lock survives a renewal that takes almost half of its TTL', async () => {
+  const lockClient = await LockClient.start();
+  await lockClient.respond(5);
+  await advanceTime(TTL_MS * 0.21);
+  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  await advanceTime(TTL_MS * 0.44);
+  expect(lockClient.signal?.aborted).toBe(false);
+});
+
+test('a lock is renewed, and its signal is aborted two thirds of a TTL after the last renewal', async () => {
   const lockClient = await LockClient.start();
   await lockClient.respond(5);
   let abortedAtMs = Infinity;
@@ -129,7 +138,7 @@ test('a renewal overtakes the writes that wait in the client', async () => {
   await lockClient.respond(5);
   // Only the first four of these writes fit into the client's limit of bytes in flight.
   for (let i = 0; i < 6; i++) void lockClient.client.set('large', new Uint8Array(1_100_000));
-  await advanceTime(TTL_MS * 0.45);
+  await advanceTime(TTL_MS * 0.25);
   const result = { kind: 'put', revision: 6, previous: undefined } as const;
   lockClient.port.reply(lockClient.port.lastRequest.id, { kind: 'done', index: 6, result });
   await advanceTime();

@@ -140,7 +140,7 @@ export class SteadyRun {
       });
     renew(renewedMs);
     this.#repeat(TTL_MS / 10, () => {
-      if (scheduler.nowMs - renewedMs >= TTL_MS / 3) renew(scheduler.nowMs);
+      if (scheduler.nowMs - renewedMs >= TTL_MS / 6) renew(scheduler.nowMs);
     });
     this.#repeat(TTL_MS / 100, () => {
       if (scheduler.nowMs - renewedMs >= (TTL_MS * 2) / 3)
