@@ -73,6 +73,7 @@ export function* replaceInSteps(
       yield undefined;
     }
     file.sync();
+    yield undefined;
     isWritten = true;
   } finally {
     if (!isWritten) discardUnfinishedFile(fs, file, temporaryPath);

@@ -116,6 +116,16 @@ describe('SnapshotStore', () => {
     expect(readNewest(openStore(crashWorstCase(fs)))?.lines.length).toBe(30_000);
   });
 
+  test('save() syncs the file and its directory in separate steps', () => {
+    const fs = newDisk();
+    const writer = new StepwiseCheckpointWriter(openStore(fs).save({ index: 1, term: 1 }, ['line']));
+    const stepsThatSync: number[] = [];
+    let step = 0;
+    fs.intercept = ({ kind }) => void (kind.startsWith('sync') && stepsThatSync.push(step));
+    while (!writer.advance()) step += 1;
+    expect(stepsThatSync).toEqual([step - 1, step]);
+  });
+
   test('save() rejects a line that contains a newline or a lone surrogate', () => {
     const store = openStore(newDisk());
     for (const line of ['a\nb', '\ud800']) {

@@ -48,7 +48,10 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
     const addedTables = metas.map((meta) => ({ level: 0, meta, compactedRevision: 0 }));
     yield undefined;
     const stateFile = yield* writeStateFile(fs, directory, stateNumber, checkpoint);
+    // Each sync is a step of its own. On a slow disk, several in a row would keep the node from its input for an election timeout.
+    yield undefined;
     fs.syncDirectory(directory);
+    yield undefined;
     isCommitting = true;
     tree.commit({
       added: addedTables,

@@ -260,6 +260,21 @@ describe('back-pressure', () => {
     expect(store.engine.pressurePercent).toBe(0);
   });
 
+  test('a step of a checkpoint syncs at most once, so that a node on a slow disk reads its input in between', () => {
+    const fs = newDisk();
+    const store = openStore(fs);
+    writeRandomVersions(new VersionWriter([store.engine]), new Random('a'), { count: 100 });
+    const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, ['x']);
+    const syncsPerStep: number[] = [];
+    let syncCount = 0;
+    fs.intercept = ({ kind }) => void (syncCount += kind === 'sync' || kind === 'syncDirectory' ? 1 : 0);
+    for (let isDone = false; !isDone; syncCount = 0) {
+      isDone = checkpoint.advance();
+      syncsPerStep.push(syncCount);
+    }
+    expect(syncsPerStep.filter((count) => count > 0)).toEqual([1, 1, 1, 1]);
+  });
+
   test('a put beyond the memtable limit blocks until the flush is done', () => {
     const fs = newDisk();
     const store = openStore(fs);
