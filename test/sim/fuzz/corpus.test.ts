@@ -30,6 +30,8 @@ const SLOW_SEEDS: ReadonlySet<string> = new Set([
   'damage 2',
   'steady 2',
   'steady 29',
+  'steady 46',
+  'steady 131',
   'steady 700032',
   'steady 700389',
   'full 711535',
