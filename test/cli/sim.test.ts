@@ -38,6 +38,17 @@ describe('sim', () => {
     }
   }, 120_000);
 
+  test.each(['--seed', '--seeds'])('appends the totals of a single seed, given by %s, too', async (option) => {
+    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
+    try {
+      const file = join(directory, 'results.jsonl');
+      await runSim(option, '7', '--jobs', '2', '--results', file);
+      expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ kind: 'sim', seeds: '7', jobs: 1, seedsRun: 1 });
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
     const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1');
     expect(code).toBe(1);

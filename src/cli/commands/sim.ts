@@ -7,7 +7,7 @@ import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz
 import { openPool } from '../../cluster/thread-pool.ts';
 import { PROFILES, type RunOptions } from '../../sim/fuzz/report.ts';
 import { SEEDS_MAX, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
-import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals } from '../../sim/fuzz/totals.ts';
+import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals, createTotals } from '../../sim/fuzz/totals.ts';
 import type { Args } from '../args.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
@@ -110,15 +110,16 @@ function parseFuzzRun(args: Args): FuzzRun {
 function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
   const { profile, mutantName, omittedFaults } = fuzzRun;
   const { out } = context;
-  const trace = (line: string): void => out.line(line);
   const options: RunOptions = {
     seed,
     ...(mutantName === undefined ? {} : { mutantName }),
     ...(omittedFaults.size === 0 ? {} : { omittedFaults }),
+    ...(args.has('trace') ? { trace: (line: string) => out.line(line) } : {}),
   };
   const startedMs = performance.now();
-  const { report, failure } = simulate(profile, args.has('trace') ? { ...options, trace } : options);
+  const { report, failure } = simulate(profile, options);
   const seconds = (performance.now() - startedMs) / 1000;
+  recordTotals({ ...fuzzRun, threadCount: 1 }, createTotals({ report, failure }, false), seconds, args);
   if (args.has('json')) out.json({ report, failure: failure ?? null });
   else {
     const { ok, failed, unknown } = report.operations;
@@ -126,8 +127,7 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
     out.line(
       `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
     );
-    if (failure !== undefined)
-      for (const line of describeFailure({ seed, failure }, undefined, fuzzRun)) out.line(line);
+    if (failure !== undefined) reportFailure(fuzzRun, { seed, failure }, 0, context);
   }
   return failure === undefined ? checkProgress(report.isVacuous ? 0 : 1, context) : EXIT.failed;
 }
@@ -141,15 +141,8 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
   );
   progress.clear();
   const seconds = (performance.now() - startedMs) / 1000;
-  const settings = {
-    profile: fuzzRun.profile,
-    seeds: args.text('seeds') ?? '1..1000',
-    jobs: fuzzRun.threadCount,
-    broken: fuzzRun.mutantName ?? null,
-  };
-  const file = args.text('results');
-  if (file !== undefined) appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
-  if (args.has('json')) out.json({ ...settings, seconds, ...convertTotalsToJson(totals) });
+  const result = recordTotals(fuzzRun, totals, seconds, args);
+  if (args.has('json')) out.json(result);
   else {
     for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount)) out.line(line);
     const [firstFailure] = totals.failures;
@@ -208,8 +201,8 @@ async function runBatches(
 }
 
 /**
- * Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs; the caller passes 0 after
- * Ctrl-C.
+ * Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs; it is 0 after Ctrl-C, and
+ * for a single seed.
  */
 function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
   const { profile, mutantName } = fuzzRun;
@@ -218,8 +211,14 @@ function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: numb
   for (const line of describeFailure(seedFailure, shrinkResult, fuzzRun)) context.out.line(line);
 }
 
-function appendResult(file: string, result: Readonly<Record<string, unknown>>): void {
+/** Returns the settings and totals of a run as a JSON object, and appends that to the file of `--results`, if there is one. */
+function recordTotals(fuzzRun: FuzzRun, totals: Totals, seconds: number, args: Args): object {
+  const { profile, threadCount: jobs, mutantName: broken = null } = fuzzRun;
+  const seeds = args.text('seed') ?? args.text('seeds') ?? '1..1000';
+  const result = { profile, seeds, jobs, broken, seconds, ...convertTotalsToJson(totals) };
   const machine = `${cpus()[0]?.model ?? 'unknown'} × ${cpus().length}, ${platform()}`;
-  const line = { at: new Date().toISOString(), node: process.version, machine, ...result };
-  appendFileSync(file, `${JSON.stringify(line)}\n`);
+  const line = { at: new Date().toISOString(), node: process.version, machine, kind: 'sim', ...result };
+  const file = args.text('results');
+  if (file !== undefined) appendFileSync(file, `${JSON.stringify(line)}\n`);
+  return result;
 }
