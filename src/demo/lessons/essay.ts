@@ -302,6 +302,8 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run 100ms => n1 crashes, and n5 restarts.',
       'run until leader n5 => n5 wins term 5: its last entry has the latest term.',
       'run until 4 copies of entry 2 of term 3 => **(d)** n5 overwrites `x=7` with `x=9`.',
+      'restart n1',
+      'run until 5 copies of entry 2 of term 3 => n1 restarts, and loses the last copy of `x=7`.',
     ],
     explanation:
       'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',

@@ -70,7 +70,8 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1, n5 log y=5@1 x=9@3',
     'n1 crashed, n5 follower 3',
     'n5 leader 5',
-    'n2-5 log y=5@1 x=9@3',
+    'n2-5 log y=5@1 x=9@3, n1 log y=5@1 x=7@2',
+    'n1-5 log y=5@1 x=9@3, n1 follower 5, n5 leader 5',
   ],
   'tour-17': [
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1',
