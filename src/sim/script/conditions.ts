@@ -251,8 +251,8 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   },
   defineMessageCondition(
     'n1 rejected AppendEntries',
-    'n1 has rejected an AppendEntries',
-    ({ rpc, kind, from }, id) => rpc === 'AppendEntries' && kind === 'rejected' && from === id,
+    'n1 has rejected an AppendEntries because of its prevLogIndex',
+    (sent, id) => sent.kind === 'rejected' && sent.from === id && sent.fields.some((f) => f.name === 'prevLogIndex'),
   ),
   defineMessageCondition(
     'n1 rejected RequestVote',

@@ -8,7 +8,10 @@ const TWO_AND_THREE = 'partition n1 n2 | n3 n4 n5';
 
 export const ADVICE_WALKS: Readonly<Record<string, readonly string[]>> = {
   'crash-the-leader': ['crash n2; Run; Undo; crash n3; Run; crash n1; Run'],
-  'two-leaders-two-terms': ['isolate n2; Run; Undo; crash n1; Run; isolate n2; Run'],
+  'two-leaders-two-terms': [
+    'isolate n2; Run; Undo; crash n1; Run; isolate n2; Run',
+    'isolate n3; isolate n4; isolate n5; Run; Reset; isolate n1; Run',
+  ],
   'no-majority': ['crash n3; crash n4; crash n5; Run; Reset; crash n1; crash n2; Run; crash n3; Run'],
   'split-vote': ['timeout n2; Run; Undo; timeout n2; timeout n5; Run'],
   'an-overwritten-write': [

@@ -98,10 +98,22 @@ test.each([
   ['no-fsync', 'power cut; restart all; Run; crash n2; crash n3; Run', /^Nothing more happens/],
   ['elected-by-half', 'isolate n1; Run; Run', /^n3 has been elected/],
   ['the-election-restriction', 'timeout n5; timeout n4; Run', /^n4 has been elected/],
+  ['two-leaders-two-terms', 'isolate n3; isolate n4; isolate n5; Run', /^n3, n4 and n5 cannot get votes/],
 ])('in %s, the notice after "%s" is about the present state', async (name, steps, notice) => {
   const player = await openPlayer(name);
   for (const step of steps.split('; ')) await takeStep(player, step);
   expect(player.view.notice).toMatch(notice);
+});
+
+test.each([
+  ['no-majority', 'crash n1; crash n2; crash n3; crash n4; Run', true],
+  ['an-overwritten-write', 'isolate n1; Run; heal; Run; isolate n2; set x 1 via n2; Run; heal; Run', true],
+  // Here n1 rejects a request only because its term is stale.
+  ['the-consistency-check', 'heal; Run; timeout n3; Run; timeout n1; Run; Run', false],
+])('in %s, whether "%s" wins agrees with the task', async (name, steps, isSolved) => {
+  const player = await openPlayer(name);
+  for (const step of steps.split('; ')) await takeStep(player, step);
+  expect(player.view.isSolved).toBe(isSolved);
 });
 
 test('advice on a move that is made while time runs appears at once', async () => {

@@ -27,6 +27,7 @@ run until leader n2`,
 # hint: Isolate n1, and let time run.
 # try: crash n1 => leader n2; n1 crashed => n2 leads now, but a crashed server is not a leader. It will restart as a follower.
 # try: isolate n2 => candidate n2; leader n1 => n2 becomes a candidate, but gets no vote except its own.
+# try: isolate n3; isolate n4; isolate n5 => leader n1 in term 1; follower n2; candidate n3; candidate n4; candidate n5 => n3, n4 and n5 cannot get votes unless they reach other servers. A second leader needs a majority, too.
 # why: The leader of the earlier term still leads it, because no message has told it of a later one. **Election Safety** holds: it allows one leader per term. The stale leader cannot commit a new entry, because a majority is in a later term and would reject it.
 # reference: Raft §5.2
 run until leader n1
@@ -37,7 +38,7 @@ run until two leaders`,
   `# No majority
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: crash
-# text: After each crash of a leader, the others elect a new one. Make the elections fail for good, with as few crashes as possible: reach term 4 without a leader.
+# text: After each crash of a leader, the others elect a new one. Make the elections fail for good: reach term 4 without a leader. How few crashes are enough?
 # question: How many crashes could a cluster of six servers tolerate?
 # answer: Two (right)
 # answer: Three

@@ -4,7 +4,7 @@ export const REPLICATION_LEVELS: readonly string[] = [
 # cluster: 5 nodes, seed 27, n1 n2 first
 # stop: overwrite
 # tools: isolate, heal, set
-# text: Now you are a client, too. Get a write into the log of the leader n1, and then make it disappear from every log.
+# text: Now you are a client, too. Get a write into the log of a leader, and then make it disappear from every log.
 # goal: any write lost
 # hint: A committed entry stays for ever. So n1 must not replicate the write on a majority.
 # hint: An isolated leader still appends entries. The next leader will put one of its own at the same index.
