@@ -145,8 +145,7 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
     const term = readUint64(view, offset + 5);
     const index = readUint64(view, offset + 13);
     const kind = KINDS[kindCode];
-    if (end > bytes.length || kind === undefined) return undefined;
-    if (length > 0 && kind === 'noop') return undefined;
+    if (end > bytes.length || kind === undefined || (length > 0 && kind === 'noop')) return undefined;
     if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || term < 1 || index < 1) return undefined;
     if (previous !== undefined && (index !== previous.index + 1 || term < previous.term)) return undefined;
     previous = new Entry(term, index, kind, bytes, offset, end);

@@ -6,8 +6,7 @@
 import { assert, defined } from '../../lib/assert.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
 import { Random } from '../../lib/random.ts';
-import type { Envelope, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
-import { createErrorReply } from '../../net/protocol.ts';
+import { type Envelope, type Reply, type Request, type SubmitOptions, createErrorReply } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { CrashMode } from './disk.ts';
