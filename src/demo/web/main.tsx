@@ -22,8 +22,8 @@ function readFragment(): string {
 }
 
 function openCurrentUrl(): void {
+  player.setPlaying(false);
   if (isTeacherUrl()) {
-    player.setPlaying(false);
     root.render(<TeacherView key={location.hash} />);
     return;
   }
@@ -31,13 +31,11 @@ function openCurrentUrl(): void {
   // The lab embeds a failing run in a copy of this page.
   const failureJson = rootElement.getAttribute('data-failure');
   if (failureJson !== null && fragment === '') {
-    player.setPlaying(false);
     root.render(<LabView failure={JSON.parse(failureJson)} />);
     return;
   }
   const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
   if (section !== undefined) {
-    player.setPlaying(false);
     flushSync(() => root.render(<Essay initialName={section.name} />));
     document.querySelector(`#${section.name}`)?.scrollIntoView();
     return;
