@@ -80,7 +80,7 @@ export function watchForPause(
     const candidates = findDeadEnd()?.map((id) => `n${id}`);
     if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
     if (candidates.length === 0) return DEAD_END_REASON;
-    return `${candidates.join(' and ')} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
+    return `${new Intl.ListFormat('en-GB').format(candidates)} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
   };
 }
 

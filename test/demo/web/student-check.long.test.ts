@@ -99,6 +99,7 @@ test.each([
   ['elected-by-half', 'isolate n1; Run; Run', /^n3 has been elected/],
   ['the-election-restriction', 'timeout n5; timeout n4; Run', /^n4 has been elected/],
   ['two-leaders-two-terms', 'isolate n3; isolate n4; isolate n5; Run', /^n3, n4 and n5 cannot get votes/],
+  ['two-leaders-two-terms', 'isolate n5; isolate n4; isolate n3; Run', /^n3, n4 and n5 cannot get votes from a/],
 ])('in %s, the notice after "%s" is about the present state', async (name, steps, notice) => {
   const player = await openPlayer(name);
   for (const step of steps.split('; ')) await takeStep(player, step);

@@ -50,7 +50,7 @@ run until unknown write committed`,
 # cluster: 5 nodes, seed 27, n1 n2 first
 # stop: rejected AppendEntries, rejection reply
 # tools: timeout, heal
-# text: The isolated n1 has conflicting entries from index 3. A follower rejects AppendEntries unless it has \`prevLogTerm\` at \`prevLogIndex\`. For each follower, the leader keeps \`nextIndex\`, the next entry to send, and \`matchIndex\`, the last one known to match. Make n1 reject a request, and then get its log repaired.
+# text: The isolated n1 has conflicting entries from index 3. A follower rejects AppendEntries unless it has \`prevLogTerm\` at \`prevLogIndex\`. For each follower, the leader keeps \`nextIndex\`, the next entry to send, and \`matchIndex\`, the last one known to match. Make n1 reject a request for this reason, and end with equal logs.
 # goal: n1 rejected AppendEntries
 # goal: equal
 # hint: On n2, the nextIndex for n1 is 3. So n2 will send prevLogIndex 2, and n1 has that entry.
@@ -58,7 +58,7 @@ run until unknown write committed`,
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
 # try: heal => equal; leader n2 in term 2; not n1 rejected AppendEntries => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there.
 # near-miss: n1 has entry 4 of term 2; leader n2 in term 2; not n1 rejected AppendEntries => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
-# why: A follower rejects a request unless it has prevLogTerm at prevLogIndex. The leader lowers \`nextIndex\` until the check passes (ours skips several entries at once), and the follower replaces the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
+# why: A follower rejects a request unless it has prevLogTerm at prevLogIndex. The leader lowers \`nextIndex\` until the check passes (ours skips several entries at once), and the follower copies the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # reference: Raft §5.3
 run until leader n1
 set x 1 via n1
