@@ -52,7 +52,7 @@ const FIGURE_8_A_TO_C = [
   'restart n1',
   'run until leader n1 => n1 restarts with its `commitIndex` at 0, and wins term 4.',
   'run until 3 copies of entry 2 of term 2',
-  'run 20ms => **(c)** n1 has copied `x=7` to n3. It is on a majority.',
+  'run 20ms => **(c)** n1 cannot reach n4, but has copied `x=7` to n3. That makes a majority.',
 ];
 const FIGURE_8_C = [...FIGURE_8_A, ...FIGURE_8_A_TO_C.map((line) => line.replace(/ => .*/, ''))];
 
@@ -122,7 +122,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     question: createQuestion('What prevents another election?', 'A fixed time in office', 'More messages (right)'),
     script: [
       'run 31ms => n1 sends a heartbeat to every follower.',
-      'run 10ms => Each heartbeat has filled an arc again.',
+      'run 10ms => Each heartbeat restarts a timer, so no arc runs out.',
       'run 55ms',
     ],
     explanation:
@@ -147,7 +147,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'tour-6',
     title: 'The log',
-    text: 'A leader exists to put writes in order. Every server keeps a **log**, drawn here as a row. Each **entry** has an **index**, its position, and holds a command and the term in which a leader received it. You are the client.',
+    text: 'A leader exists to put writes in order. Every server keeps a **log** on disk, drawn here as a row. Each **entry** has an **index**, its position, and holds a command and the term in which a leader received it. You are the client.',
     shows: ['logs', 'terms'],
     prelude: ELECTED,
     caption: 'The same five servers. Their logs are still empty.',
@@ -253,7 +253,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run 1ms => n5 has no entry at index 2, and rejects the request.',
       'run 2ms => n2 lowers `nextIndex` to 2, and tries again.',
       'run until n5 has entry 3 of term 2',
-      'run 10ms => Index 1 matches, so n5 accepts both entries.',
+      'run 10ms => The second request matches at index 1, so n5 accepts both entries.',
     ],
     explanation:
       'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
@@ -264,7 +264,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     text: 'Followers copy the log of their leader, so it matters who leads. In this run, `y=2` is committed, but n4 and n5 have missed it. Now n1 has crashed, and n5 is about to time out.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'RequestVote'],
     prelude: [...WRITTEN, 'partition n1 n2 n3 | n4 n5', 'set y 2 via n1', 'run 100ms', 'crash n1', 'heal'],
-    caption: 'Four servers are running. n5 needs three votes.',
+    caption: 'n1 has lost its `commitIndex` in the crash. Four servers are running, and n5 needs three votes.',
     question: createQuestion('Will n5 win this election?', 'Yes', 'No (right)'),
     script: [
       'timeout n5',
@@ -277,7 +277,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'tour-15',
     title: 'Figure 8: an old entry',
-    text: 'One rule is still missing, and the paper shows why in Figure 8. It begins harmlessly: n1 leads term 2, and has copied `x=7` to n2. Then two leaders crash in a row. Keep your eye on index 2.',
+    text: 'One rule is still missing, and the paper shows why in Figure 8, where our n1 is S1. It begins harmlessly: n1 leads term 2, and has copied `x=7` to n2. Then two leaders crash in a row. Keep your eye on index 2.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex'],
     timeoutOrder: [5, 1],
     prelude: FIGURE_8_A,
@@ -285,7 +285,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     action: 'Play (a) to (c)',
     script: FIGURE_8_A_TO_C,
     explanation:
-      'Three of five servers store `x=7`, and the leader knows it. Yet n1 commits nothing: all its entries are from earlier terms, and it now leads term 4. `x=7` stays dashed everywhere. Is n1 too careful?',
+      'Three of five servers store `x=7`, and the leader knows it. Yet n1 commits nothing: all its entries are from earlier terms, and it now leads term 4. `x=7` stays dashed everywhere, and on n1 even `y=5` does, since a restart resets `commitIndex`. Is n1 too careful?',
   },
   {
     name: 'tour-16',
@@ -311,7 +311,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'tour-17',
     title: 'Figure 8: another ending',
-    text: 'Go back to (c) once more. This time n1 stays up a little longer, and you send it a write. That gives n1 something new: an entry of its own term.',
+    text: 'Go back to (c) once more. This time n1 stays up a little longer, and you send it a write. That gives n1 an entry of its own term. The paper draws that entry on S1 already at (c).',
     shows: ['logs', 'terms', 'commitment', 'commitIndex'],
     timeoutOrder: [5, 1],
     prelude: FIGURE_8_C,

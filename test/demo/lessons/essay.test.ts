@@ -64,7 +64,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n5 log y=5@1 x=9@3',
     'n5 crashed, n3-4 log y=5@1',
     'n1 leader 4, n1 commit 0',
-    'n1-3 log y=5@1 x=7@2, n1 knows n2 has 2, n1 knows n3 has 2, n1 commit 0, n2-3 commit 1',
+    'n1-3 log y=5@1 x=7@2, n1 knows n2 has 2, n1 knows n3 has 2, n1 commit 0, n2-3 commit 1, n1>n4 cut',
   ],
   'tour-16': [
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1, n5 log y=5@1 x=9@3',
