@@ -20,8 +20,8 @@ export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () =>
   const ref = useRef<HTMLElement>(null);
   const [recording, setRecording] = useState<Recording>();
   const [error, setError] = useState<string>();
-  const isNear = useIsInView(ref, '30%');
-  const isWanted = isNear || isOpen;
+  // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking at.
+  const isWanted = useIsInView(ref, '0px 0px 50%') || isOpen;
   useEffect(() => {
     if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
   }, [section, isWanted]);

@@ -161,6 +161,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
   });
 
+  test('draws the figure at an address without waiting for the one above the screen', async () => {
+    const page = await openPage('tour-12', { viewport: { width: 1440, height: 900 } });
+    await page.locator('#tour-13 .figure[aria-busy=false]').waitFor();
+    expect(await page.locator('#tour-12 .figure').getAttribute('aria-busy')).toBe('false');
+    expect(await page.locator('#tour-11 .figure').getAttribute('aria-busy')).toBe('true');
+  });
+
   test('plays a figure by keyboard, draws none that is out of sight, and is idle afterwards', async () => {
     const page = await openPage('', {}, PROBE_SCRIPT);
     // The page's timers stand still, so that the run cannot end before the test has looked at it.
