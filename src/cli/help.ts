@@ -1,4 +1,5 @@
 /** Builds the text of `--help` from the declarations of the commands. */
+import { wrap } from '../demo/tui/text.ts';
 import { VERSION } from '../lib/version.ts';
 import { formatUsage } from './args.ts';
 import type { CliCommand } from './command.ts';
@@ -56,19 +57,4 @@ function formatColumns(rows: readonly (readonly [string, string, ...unknown[]])[
     const [first = '', ...rest] = wrap(text, WIDTH - indentWidth);
     return [`  ${name}`.padEnd(indentWidth) + first, ...rest.map((line) => ' '.repeat(indentWidth) + line)];
   });
-}
-
-function wrap(text: string, width: number): readonly string[] {
-  const lines: string[] = [];
-  let line = '';
-  for (const word of text.split(' ')) {
-    if (line !== '' && line.length + 1 + word.length > width) {
-      lines.push(line);
-      line = word;
-    } else {
-      line = line === '' ? word : `${line} ${word}`;
-    }
-  }
-  lines.push(line);
-  return lines;
 }

@@ -7,6 +7,7 @@ import type { StoreClient } from '../../client/store-client.ts';
 import type { TransactionAttempt, StoreConnection } from '../../client/transaction.ts';
 import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
+import { wrap } from '../../demo/tui/text.ts';
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
 import type { CliCommand, Context } from '../command.ts';
@@ -15,6 +16,7 @@ import { EXIT, awaitStart } from '../failure.ts';
 /** How long the last step waits for a read that is blocked. */
 const BLOCKED_READ_MS = 2000;
 const COLUMN_WIDTH = 42;
+const TEXT_WIDTH = 80;
 
 export const command: CliCommand = {
   name: 'two-phase',
@@ -133,15 +135,15 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       shardALines[i] ?? '',
       shardBLines[i] ?? '',
     ]);
-    const rows = [['SHARD A', 'SHARD B'], ...lines].map(
-      ([left = '', right = '']) => `    ${left.padEnd(COLUMN_WIDTH)}${right}`,
+    const rows = [['SHARD A', 'SHARD B'], ...lines].map(([left = '', right = '']) =>
+      `    ${left.padEnd(COLUMN_WIDTH)}${right}`.trimEnd(),
     );
-    await this.#printAndWaitForEnter([text, ...rows.map((row) => row.trimEnd())].join('\n'), isLast);
+    await this.#printAndWaitForEnter(text, rows, isLast);
   }
 
-  async #printAndWaitForEnter(text: string, isLast = false): Promise<void> {
+  async #printAndWaitForEnter(text: string, rows: readonly string[] = [], isLast = false): Promise<void> {
     const { out, isStdinTty } = this.#context;
-    for (const line of [...text.split('\n'), '']) out.line(line);
+    for (const line of [...wrap(text.replaceAll('\n', ' '), TEXT_WIDTH), ...rows, '']) out.line(line);
     if (!out.isTty || !isStdinTty || isLast || process.stdin.readableEnded || this.#context.isInBackground()) return;
     out.write('› Enter ');
     process.stdin.resume();

@@ -103,7 +103,7 @@ export function drawBar(fraction: number, width = 6): string {
 }
 
 /** Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. */
-export function wrap(text: string, width: number, linesMax: number): readonly string[] {
+export function wrap(text: string, width: number, linesMax: number = Infinity): readonly string[] {
   const lines: string[] = [];
   for (const word of text.split(' ')) {
     const last = lines.at(-1);
