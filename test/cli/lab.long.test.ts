@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
+import { CliOutput } from '../../src/cli/output.ts';
 import { SaveWatcher } from '../../src/cli/save-watcher.ts';
 import { SKELETON } from '../../src/demo/lab/skeleton.ts';
 import { readSource } from '../demo/lab/fixtures.ts';
@@ -20,13 +21,13 @@ function createStudentFile(source?: string): string {
   return path;
 }
 
-/** Starts the command in a terminal. `interrupt` simulates Ctrl-C, and resolves with the exit code. */
+/** Starts the command in a terminal, as npx does. `interrupt` simulates Ctrl-C, and resolves with the exit code. */
 function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
   const context = createFakeContext({ isTty: true });
   const controller = new AbortController();
   const stopped = new Promise<void>((resolve) => controller.signal.addEventListener('abort', () => resolve()));
   const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
-  const exitCode = run(['lab', ...args], { ...context, watchSignals });
+  const exitCode = run(['lab', ...args], { ...context, out: new CliOutput(context.outSink, true), watchSignals });
   const interrupt = (): Promise<number> => {
     controller.abort();
     return exitCode;
@@ -100,6 +101,8 @@ test('a save checks the stage that failed last before the others, and a pass del
   const waitFor = (text: string): Promise<void> =>
     expect.poll(() => lab.outSink.text, { timeout: 100_000 }).toContain(text);
   await waitFor('Stage 2 failed. Not run: 3, 4.');
+  expect(lab.outSink.text).toContain('watch your election: npx oxide-kv lab run');
+  expect(lab.outSink.text).toContain('Not run: 3, 4.\nSave ');
   writeFileSync(path, `${readFileSync(path, 'utf8')}\n`);
   await waitFor('Stage 2 failed. Not run: 1, 3, 4.');
   expect(lab.outSink.text.match(/Stage 1, election/g)).toHaveLength(1);

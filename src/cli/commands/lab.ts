@@ -178,7 +178,8 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
       await watcher.add(result.files, startedAtMs);
       out.line('');
       // The summary is repeated because a long report scrolls its first line off the screen.
-      out.line(`${summarizeStages(result)} Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`);
+      out.line(summarizeStages(result));
+      out.line(`Save ${checkOptions.path} to check it again. Press Ctrl-C to stop.`);
     }
     await nextSave;
   }
@@ -216,8 +217,10 @@ async function checkAndPrint(
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
       out.write(formatReport(result, getReportOptions(context)));
-      if (result.passed.length > 0)
-        out.write(`\n  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}\n`);
+      if (result.passed.length > 0) {
+        out.line('');
+        out.line(`  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}`);
+      }
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(problem);
