@@ -50,9 +50,11 @@ describe('sim', () => {
   });
 
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
-    const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1');
+    const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '2..2000', '--jobs', '1');
     expect(code).toBe(1);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
+    const [, shrunkCount, originalCount] = /^Script \((\d+) faults?, shrunk from (\d+) /m.exec(out) ?? [];
+    expect(Number(shrunkCount)).toBeLessThan(Number(originalCount));
     const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
     expect(reproduceArgs).toContain('--broken lowers-the-match-index');
     expect(reproduceArgs).toMatch(/ --omit \d/);

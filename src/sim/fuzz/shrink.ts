@@ -22,33 +22,31 @@ export function shrink(
   runsMax: number,
 ): ShrinkResult {
   let shortestFailure = originalFailure;
+  let omittedFaults = [...(options.omittedFaults ?? [])];
   let runCount = 0;
-  const faultNumbers = originalFailure.script.map((fault) => fault.number);
-  let keptFaults: readonly number[] = faultNumbers;
-  const listOmitted = (numbers: readonly number[]): readonly number[] => [
-    ...(options.omittedFaults ?? []),
-    ...faultNumbers.filter((number) => !numbers.includes(number)),
-  ];
-  const tryWithFaults = (numbers: readonly number[]): boolean => {
+  const tryWithout = (faults: RunFailure['script']): boolean => {
     if (runCount >= runsMax) return false;
     runCount += 1;
-    const { failure } = run({ ...options, omittedFaults: new Set(listOmitted(numbers)) });
+    const numbers = [...omittedFaults, ...faults.map((fault) => fault.number)];
+    const { failure } = run({ ...options, omittedFaults: new Set(numbers) });
     if (failure?.invariant !== originalFailure.invariant) return false;
+    // A run that fails later meets faults that the earlier runs did not reach, so its script may be longer.
+    if (failure.script.length >= shortestFailure.script.length) return false;
     shortestFailure = failure;
-    keptFaults = numbers;
+    omittedFaults = numbers;
     return true;
   };
   let chunkCount = 2;
-  const canContinue = (): boolean => keptFaults.length > 0 && runCount < runsMax;
+  const canContinue = (): boolean => shortestFailure.script.length > 0 && runCount < runsMax;
   while (canContinue()) {
-    const chunkSize = Math.ceil(keptFaults.length / chunkCount);
-    const before = keptFaults;
+    const { script } = shortestFailure;
+    const chunkSize = Math.ceil(script.length / chunkCount);
     let isShorter = false;
-    for (let start = 0; start < before.length && !isShorter; start += chunkSize)
-      isShorter = tryWithFaults([...before.slice(0, start), ...before.slice(start + chunkSize)]);
+    for (let start = 0; start < script.length && !isShorter; start += chunkSize)
+      isShorter = tryWithout(script.slice(start, start + chunkSize));
     if (isShorter) chunkCount = Math.max(2, chunkCount - 1);
     else if (chunkSize === 1) break;
-    else chunkCount = Math.min(before.length, chunkCount * 2);
+    else chunkCount = Math.min(script.length, chunkCount * 2);
   }
-  return { omittedFaults: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: shortestFailure, runCount };
+  return { omittedFaults: omittedFaults.toSorted((a, b) => a - b), failure: shortestFailure, runCount };
 }

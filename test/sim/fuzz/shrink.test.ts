@@ -47,6 +47,13 @@ function createFailingSystem(
   };
 }
 
+/** Ends at the failure, as a real run does. The failure comes with fault 9, or with fault 15 if fault 9 is omitted. */
+function runUntilFailure(options: RunOptions): RunResult {
+  const last = options.omittedFaults?.has(9) === true ? 15 : 9;
+  const { report, failure } = createFailingSystem([last])(options);
+  return { report, failure: failure && { ...failure, script: failure.script.filter((step) => step.number <= last) } };
+}
+
 function shrinkAndListFaults(
   neededFaults: readonly number[],
   otherFaults?: readonly number[],
@@ -73,6 +80,15 @@ describe('shrink()', () => {
 
   it('does not switch to a different violation', () => {
     expect(shrinkAndListFaults([3, 30], [5])).toEqual([3, 30]);
+  });
+
+  it('also shrinks the later faults that a run meets when it fails later', () => {
+    const run = runUntilFailure;
+    const { failure } = run({ seed: 1 });
+    if (failure === undefined) throw new Error('Expected the run with all faults to fail');
+    const shrinkResult = shrink(run, { seed: 1 }, failure, 1000);
+    expect(shrinkResult.failure.script).toHaveLength(1);
+    expect(run({ seed: 1, omittedFaults: new Set(shrinkResult.omittedFaults) }).failure).toEqual(shrinkResult.failure);
   });
 
   it('returns the best result so far when it reaches the limit on runs', () => {
