@@ -8,7 +8,8 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 const LAST_LINE = /^The cluster keeps running/m;
 
 async function startStory(nodes: number, clientPorts = false) {
-  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1], clientPorts });
+  // A manual cluster has no real timer, so the story stalls here if any of its steps waits for real time.
+  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1], clientPorts, isManual: true });
   const lines: string[] = [];
   const controller = new AbortController();
   const stopped = once(controller.signal, 'abort').then(() => undefined);
