@@ -122,7 +122,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       const [firstClient = new JsonLinesClient(port)] = clients;
       await writeAllKeys(firstClient);
       fillDisk(join(directory, 'other'));
-      await server.waitForOutput(/the remaining space is reserved for|cannot write, the disk is full/);
+      await server.waitForOutput(/(refuses writes|cannot write), the disk is full/);
       // Wait until every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {

@@ -403,7 +403,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
     expect(writeCount).toBeGreaterThan(40);
     expect(network.hosts.flatMap(({ runningNode }) => runningNode.status().problems)).toContainEqual(
-      expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): make room$/),
+      expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): the rest is reserved .*; delete keys/),
     );
     for (let i = 0; i <= writeCount; i++)
       expect(
