@@ -372,9 +372,9 @@ export class VirtualCluster implements InteractiveCluster {
   #buildPresentView(): ClusterViewWithTime {
     const { network } = this.#run;
     const nodes = this.#nodes.all.map((node) => ({
-      ...node.view(),
       isIsolated: network.isIsolated(node.id),
       group: network.getGroupName(node.id),
+      ...node.view(),
     }));
     return {
       ...buildClusterView(nodes, { atMs: this.time.nowMs(), links: network.faultyLinks }),
