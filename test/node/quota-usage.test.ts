@@ -1,6 +1,6 @@
 /** Checks that a store warns before a quota stops its writes, and that a small member does not stop them by surprise. */
 import { expect, test } from 'vitest';
-import { createDelete, createPut } from '../../src/kv/operation.ts';
+import { createDelete, createPut, createTxn } from '../../src/kv/operation.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
@@ -97,4 +97,18 @@ test('the leader names itself if it is the smallest member', () => {
   connect(20 * MIB);
   for (let i = 0; i < 8; i++) ask(createWriteRequest(createPut(`${i}`, 'v'.repeat(MIB - 1000))));
   expect(leader.node.status().problems).toEqual([expect.stringContaining('10.0 MiB of n1, the smallest member')]);
+});
+
+test('a deletion returns only as many keys as a small heap can hold, and a plain one is not limited', () => {
+  const { ask } = startLeader();
+  for (let batch = 0; batch < 101; batch++) {
+    const puts = Array.from({ length: 100 }, (_, i) => createPut(`x${batch}/${i}`, ''));
+    ask(createWriteRequest(createTxn([], puts)));
+  }
+  const deletion = { kind: 'deleteRange', range: { start: 'x', end: 'y' }, prevKv: true } as const;
+  for (const operation of [deletion, createTxn([], [createTxn([], [deletion])])])
+    expect(ask(createWriteRequest(operation))).toMatchObject({ result: { reason: 'tooManyChanges' } });
+  const smallDeletion = { ...deletion, range: { start: 'x0/1', end: 'x0/2' } };
+  expect(ask(createWriteRequest(smallDeletion))).toMatchObject({ result: { previous: { length: 11 } } });
+  expect(ask(createWriteRequest({ ...deletion, prevKv: false }))).toMatchObject({ result: { deleted: 10_089 } });
 });
