@@ -122,6 +122,8 @@ async function playEpisode(
   inputs: readonly Input[],
   random: Random,
 ): Promise<void> {
+  // A crashed replica may be shown in any state that it was seen to have, so its first state must be seen too.
+  await episode.awaitSituation('empty replicas', ({ nodes }) => nodes.every(({ keyValues }) => keyValues?.size === 0));
   await episode.press(Array.from(':set apple 1\r:set zebra 2\r', (key) => (key === '\r' ? 'return' : key)));
   const observation = await episode.awaitSituation('two keys on all nodes, and a leader', (current) => {
     return hasLeader(current) && current.nodes.every(({ keyValues }) => keyValues?.size === 2);
