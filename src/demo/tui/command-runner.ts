@@ -14,6 +14,8 @@ import { Tour } from './tour.ts';
  * order to complete.
  */
 const PENDING_COMMANDS_MAX = 20;
+/** A view may catch any read during its round trip, so a read is reported as waiting only after this time. */
+const READ_WAIT_MS_MIN = 50;
 const CONFIRMATION_TEXTS = {
   index: ' (confirmed by ReadIndex)',
   lease: " (confirmed by the leader's lease)",
@@ -81,10 +83,12 @@ export class CommandRunner {
     if (action.kind !== 'request' || action.request.kind !== 'get') return undefined;
     const { cluster } = this.executor;
     const { request, via } = action;
+    const startView = cluster.view();
     // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be waiting.
-    const earlierIds = new Set(cluster.view().nodes.flatMap((node) => listWaitingReads(node, request.key)));
+    const earlierIds = new Set(startView.nodes.flatMap((node) => listWaitingReads(node, request.key)));
     let lastReason: string | undefined;
-    return cluster.onView(({ nodes }) => {
+    return cluster.onView(({ nodes, atMs }) => {
+      if (atMs - startView.atMs < READ_WAIT_MS_MIN) return;
       const targets = nodes.filter(({ id }) => via === 0 || id === via);
       const node = targets.find((each) => listWaitingReads(each, request.key).some((id) => !earlierIds.has(id)));
       const reason = node && describeReadWait(node);

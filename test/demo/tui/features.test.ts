@@ -1,7 +1,8 @@
 /** Tests that the dashboard shows how reads are confirmed. */
 import { expect, test } from 'vitest';
+import { listWaitingReads } from '../../../src/demo/tui/queries.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { openEventLog } from './support.ts';
+import { openEventLog, openSession } from './support.ts';
 
 test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
   const { run } = await openEventLog(3);
@@ -15,6 +16,20 @@ test('a get is confirmed by ReadIndex, and waits at an isolated leader until the
   await run('slow n2>n3 100ms', 0);
   expect(await run('get größe')).not.toContain('n1 knows no leader');
   expect(await run('heal', 1000)).toContain('get größe via n1 → 1 (confirmed by ReadIndex)');
+});
+
+test('a healthy get causes no warning, even if a view shows it during its round trip', async () => {
+  const { cluster, session, type } = await openSession(3);
+  await type(':get x\r', 0);
+  let waitingViewCount = 0;
+  cluster.onView(({ nodes }) => {
+    if (nodes.some((node) => listWaitingReads(node, 'x').length > 0)) waitingViewCount += 1;
+  });
+  for (let i = 0; i < 100; i++) await type('', 0.5);
+  await type('', 0);
+  const texts = session.getState().events.map(({ text }) => text);
+  expect(waitingViewCount).toBeGreaterThan(0);
+  expect(texts.filter((text) => text.startsWith('get x'))).toEqual(['get x → no such key (confirmed by ReadIndex)']);
 });
 
 test('with lease reads, a get names the lease only if the lease confirmed it', async () => {
