@@ -64,7 +64,7 @@ export class ReachabilityMonitor {
     for (const id of this.#unreachableSinceMs.keys()) if (!ids.has(id)) this.#unreachableSinceMs.delete(id);
     const reconnectedPeers = [...this.#reportedPeers].filter((id) => !ids.has(id));
     for (const id of reconnectedPeers) this.#reportedPeers.delete(id);
-    return reconnectedPeers.map((node) => ({ node, text: 'is back' }));
+    return reconnectedPeers.map((node) => ({ node, text: 'is reachable' }));
   }
 
   #reportNoMajority(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {

@@ -37,7 +37,7 @@ test('ReachabilityMonitor reports when a peer becomes unreachable or reachable a
     ]),
   ).toEqual([
     '4 n3 is unreachable at h3:1: connection refused',
-    '6 n3 is back',
+    '6 n3 is reachable',
     '8 n3 is unreachable at h3:1: connection refused',
   ]);
 });
@@ -50,7 +50,7 @@ test('ReachabilityMonitor reports why no majority is reachable, and repeats the 
     [[peer(2), peer(3)], true],
   ]);
   const text = 'n1 cannot reach a majority: n2 at h2:1: no such host; n3 at h3:1: no answer';
-  expect(reports).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is back', '70 n3 is back']);
+  expect(reports).toEqual([`3 ${text}`, `63 ${text}`, '70 n2 is reachable', '70 n3 is reachable']);
 });
 
 test('ReachabilityMonitor does not mistake an election for a lost majority', () => {
