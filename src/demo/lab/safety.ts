@@ -174,7 +174,7 @@ export class SafetyChecker {
       // A peer with an inbox may store an entry and replace it for a later leader within one step, so that it is never seen.
       if (peer === id || index <= 0 || peerState.currentTerm > state.currentTerm) continue;
       if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true) continue;
-      const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had that entry.`;
+      const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had n${id}'s entry at that index.`;
       throw new Violation('matchIndex is true', text, [id, peer], { index });
     }
   }
