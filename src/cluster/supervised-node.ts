@@ -378,12 +378,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#hardware.recoverFromFailure();
     if (this.#state === 'stopped') return;
     const wasUp = this.isUp;
-    this.#setState('crashed', reason);
-    this.#emitEvent(1, 'down', `is down: ${reason}`, {
-      kind: 'down',
-      reason,
-      isRequested: worker.isTerminated,
-    });
+    // An exit during `stop()` is no fault, so it causes no event and no view. The caller removes the node or ends the cluster.
+    const isStopping = this.#lock === undefined;
+    this.#setState(isStopping ? 'stopped' : 'crashed', reason);
+    if (isStopping) return wasUp ? this.#options.onDown(false) : undefined;
+    this.#emitEvent(1, 'down', `is down: ${reason}`, { kind: 'down', reason, isRequested: worker.isTerminated });
     if (wasUp) this.#options.onDown(false);
     this.#options.onChange();
     if (!this.#shouldRun || !this.#options.autoRestart || !wasUp) return;

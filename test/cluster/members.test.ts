@@ -55,7 +55,11 @@ describe('Cluster.removeNode()', () => {
     await cluster.node(deadId).crash();
     await cluster.removeNode(deadId, { keepData: false });
     expect(existsSync(join(dataDir, `node-${deadId}`))).toBe(false);
+    // No view may show the removed node as down, which would look like a fault.
+    const states = ['running'];
+    cluster.onView(({ nodes }) => states.push(...nodes.map(({ state }) => state)));
     await cluster.removeNode(leader.id);
+    expect([...new Set(states)]).toEqual(['running']);
     expect(existsSync(join(dataDir, `node-${leader.id}`))).toBe(true);
     expect(cluster.nodes.map((node) => node.id)).toEqual(remainingIds);
     expect(() => cluster.node(leader.id)).toThrow(`There is no node ${leader.id}`);
