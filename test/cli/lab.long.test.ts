@@ -100,7 +100,7 @@ test('a save checks the stage that failed last before the others, and a pass del
   const lab = startLab([path]);
   const waitFor = (text: string): Promise<void> =>
     expect.poll(() => lab.outSink.text, { timeout: 100_000 }).toContain(text);
-  await waitFor('Stage 2 failed. Not run: 3, 4.');
+  await waitFor('Stage 1 passed. Stage 2 failed. Not run: 3, 4.');
   expect(lab.outSink.text).toContain('watch your election: npx oxide-kv lab run');
   expect(lab.outSink.text).toContain('Not run: 3, 4.\nSave ');
   writeFileSync(path, `${readFileSync(path, 'utf8')}\n`);

@@ -190,7 +190,8 @@ function summarizeStages({ passed, untested, outcome }: LabResult): string {
   if (outcome.kind !== 'failed') return `${passed.length} of ${STAGES.length} stages passed.`;
   const stagesRun = new Set([...passed, ...untested, outcome.failure].map(({ stage }) => stage));
   const otherStages = STAGES.filter((stage) => !stagesRun.has(stage));
-  return `Stage ${outcome.failure.stage} failed.${otherStages.length > 0 ? ` Not run: ${otherStages.join(', ')}.` : ''}`;
+  const passedText = passed.map(({ stage }) => `Stage ${stage} passed. `).join('');
+  return `${passedText}Stage ${outcome.failure.stage} failed.${otherStages.length > 0 ? ` Not run: ${otherStages.join(', ')}.` : ''}`;
 }
 
 /** Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the check. */
