@@ -52,6 +52,7 @@ describe('sim', () => {
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
     const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '2..2000', '--jobs', '1');
     expect(code).toBe(1);
+    expect(out).toMatch(/^Broken on purpose: \w/);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
     const [, shrunkCount, originalCount] = /^Script \((\d+) faults?, shrunk from (\d+) /m.exec(out) ?? [];
     expect(Number(shrunkCount)).toBeLessThan(Number(originalCount));

@@ -73,6 +73,8 @@ export const command: CliCommand = {
     const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
     if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
     if (fuzzRun.omittedFaults.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
+    const mutant = MUTANTS.find(({ name }) => name === fuzzRun.mutantName);
+    if (mutant !== undefined && !args.has('json')) context.out.line(`Broken on purpose: ${mutant.description}`);
     return isSingleSeed ? runSingleSeed(fuzzRun, firstRange.from, args, context) : runManySeeds(fuzzRun, args, context);
   },
 };
