@@ -33,6 +33,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint = isDone || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+  const hintLabel = view.moveCount > 0 ? 'Hint, from the start of the level' : 'Hint';
   const solvedText = view.isAnswerWithheld
     ? 'The explanation appears when your teacher reveals the answer.'
     : explanation;
@@ -59,7 +60,9 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
         {isDiagramShown && <DiagramSteps content={diagram} />}
         <div className="feedback" role="status" ref={feedbackRef}>
-          {!isDiagramShown && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, outcome, forwardingNote]} />}
+          {!isDiagramShown && (
+            <Paragraphs texts={[hint && `**${hintLabel}:** ${hint}`, notice, outcome, forwardingNote]} />
+          )}
         </div>
       </div>
       {hasTools && <Toolbox {...props} />}
