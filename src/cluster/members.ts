@@ -151,11 +151,8 @@ export class MembershipManager {
         const result = await run(change);
         // The view that the caller reads next must show the change.
         const { configIndex } = (await change.fetchStatus()).raft;
-        for (
-          let waitedMs = 0;
-          this.#host.getViewCommitIndex() < configIndex && waitedMs < VIEW_WAIT_MS;
-          waitedMs += POLL_INTERVAL_MS
-        )
+        const isShown = (): boolean => this.#host.getViewCommitIndex() >= configIndex;
+        for (let waitedMs = 0; !isShown() && waitedMs < VIEW_WAIT_MS; waitedMs += POLL_INTERVAL_MS)
           await sleepFor(this.#host.clock, POLL_INTERVAL_MS);
         return result;
       } finally {

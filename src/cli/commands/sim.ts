@@ -84,11 +84,9 @@ function parseFuzzRun(args: Args): FuzzRun {
   if (profile === undefined)
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
   const mutantName = args.text('broken');
-  if (mutantName !== undefined && !MUTANTS.some(({ name }) => name === mutantName)) {
-    const suggestion = findNearestWord(
-      mutantName,
-      MUTANTS.map(({ name }) => name),
-    );
+  const mutantNames: readonly string[] = MUTANTS.map(({ name }) => name);
+  if (mutantName !== undefined && !mutantNames.includes(mutantName)) {
+    const suggestion = findNearestWord(mutantName, mutantNames);
     const hint = suggestion === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${suggestion}?`;
     throw new UsageError(`There is no broken rule "${mutantName}"`, hint);
   }

@@ -69,9 +69,8 @@ export class CommandRunner {
     } catch (error) {
       const isOutcomeUnknown =
         parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
-      return {
-        failure: `${command} ${isOutcomeUnknown ? 'has an unknown outcome' : 'failed'}: ${getErrorMessage(error)}`,
-      };
+      const verb = isOutcomeUnknown ? 'has an unknown outcome' : 'failed';
+      return { failure: `${command} ${verb}: ${getErrorMessage(error)}` };
     } finally {
       this.#pendingCount -= 1;
       stopWatching?.();
