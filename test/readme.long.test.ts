@@ -135,7 +135,7 @@ test('three terminals form a cluster, which answers the documented requests', re
 });
 
 describe('the documentation', () => {
-  // The first program runs in readme.test.ts.
+  // The first program runs in guides.long.test.ts.
   test.each(
     findCodeBlocks('run')
       .map((_code, index) => index + 1)

@@ -1,4 +1,4 @@
-/** The version of this package, for programs that cannot read package.json. test/package.test.ts checks that the two agree. */
+/** The version of this package, for programs that cannot read package.json. A test checks that the two agree. */
 export const VERSION = '0.1.0';
 
 /** The etcd version that is reported to clients, which use it to choose features. */
