@@ -12,8 +12,6 @@ import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus
  * consecutive seeds after it.
  */
 const FOLLOWING_SEED_COUNT = 12;
-/** A seed takes at most a second on an idle machine, but longer on a busy one. */
-const TIMEOUT_MS = 60_000;
 
 /** Whether the seed, or one of the next few seeds, catches the mutant. */
 function isCaught(entry: CorpusEntry): boolean {
@@ -24,17 +22,14 @@ function isCaught(entry: CorpusEntry): boolean {
 
 const corpus = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
 const mutantEntries = corpus.filter((entry) => entry.broken !== undefined);
+const fixedEntries = corpus.filter((entry) => entry.broken === undefined);
 
-test('the seeds without a mutant show no violation', { timeout: 8 * TIMEOUT_MS }, () => {
-  for (const entry of corpus.filter((each) => each.broken === undefined))
-    expect(replayEntry(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
-});
-
-test.each(mutantEntries.map((entry) => [entry.broken, entry] as const))(
-  'still catches %s',
-  (name, entry) => {
-    const failureMessage = `${entry.profile} ${entry.seed} and the next seeds no longer catch ${name}. Find another seed with: npm run tool -- corpus --find`;
-    expect(isCaught(entry), failureMessage).toBe(true);
-  },
-  TIMEOUT_MS,
+test.each(fixedEntries.map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const))(
+  'the corpus shows no violation: %s',
+  (_, entry) => expect(replayEntry(entry)).toBeUndefined(),
 );
+
+test.each(mutantEntries.map((entry) => [entry.broken, entry] as const))('still catches %s', (name, entry) => {
+  const failureMessage = `${entry.profile} ${entry.seed} and the next seeds no longer catch ${name}. Find another seed with: npm run tool -- corpus --find`;
+  expect(isCaught(entry), failureMessage).toBe(true);
+});
