@@ -17,6 +17,7 @@ import {
   makeProject,
   readPage,
   raiseTimeLimit,
+  replaceDocumentedPorts,
   runAndReadOutput,
   startServerProgram,
   expectDocumentedOutput,
@@ -112,14 +113,10 @@ test('node-cron runs each occurrence of a job on only one of several servers', a
 test('three terminals form a cluster, which answers the documented requests', requirePrograms('nc'), async () => {
   const firstPort = await findFreePorts(6);
   const localize = (line: string): string =>
-    line
+    replaceDocumentedPorts(line, firstPort)
       .replace('npx oxide-kv', `'${process.execPath}' '${BIN}'`)
       // On a busy machine, a response may take longer than a second.
-      .replace('nc -w 1', 'nc -N')
-      .replaceAll(
-        /(?<=127\.0\.0\.1[: ])([89])00(\d)/g,
-        (_, kind, id) => `${firstPort + (kind === '8' ? -1 : 2) + Number(id)}`,
-      );
+      .replace('nc -w 1', 'nc -N');
   const options = { program: 'sh', cwd: folder, env: { OXIDE_KV_ENDPOINT: localize('127.0.0.1:9001') } };
   const runShell = (line: string): CliProcess => new CliProcess(['-c', line], options);
   const lines = findCodeBlocks('three-terminals').join('').trimEnd().split('\n');

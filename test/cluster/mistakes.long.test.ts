@@ -15,7 +15,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 
 const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][] = [
-  // The sharded clients already cover TCP, and mistakes.test.ts covers a MessagePort.
+  // The sharded clients already cover TCP, and mistakes-in-process.long.test.ts covers a MessagePort.
   ...listTransports(() => at(clusters, 0)).filter(([name]) => name !== 'TCP' && name !== 'a MessagePort'),
   ['message ports to two shards', () => sharded(clusters.slice(1).map((cluster) => cluster.client()))],
   [

@@ -125,3 +125,11 @@ export async function expectDocumentedOutput(number: number, folder: string): Pr
   const expectedLines = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
   expect(await runAndReadOutput([file], folder)).toBe(expectedLines.join(''));
 }
+
+/** Replaces the peer ports 8001 to 8003 and the client ports 9001 to 9003 with the six ports that begin at `firstPort`. */
+export function replaceDocumentedPorts(text: string, firstPort: number): string {
+  return text.replaceAll(/(?<=127\.0\.0\.1[: ])([89])00(\d)/g, (_, kind, id) => {
+    const offset = kind === '8' ? 0 : 3;
+    return String(firstPort + offset + Number(id) - 1);
+  });
+}

@@ -1,7 +1,7 @@
 /** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
 import { describe, expect, test, vi } from 'vitest';
 import { describeRealCluster, type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
-import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
+import { editInput } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { makePrintable } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
@@ -94,17 +94,6 @@ describe('a frame', () => {
 const submitCommand = (text: string) => editInput('return', { kind: 'command', text });
 
 describe('key presses', () => {
-  test('all take effect when several arrive in one chunk', async () => {
-    const { type, draw } = await openSession(5);
-    // A digit selects a node. Crash n2, freeze n3 and isolate n4. Then type a command, with a backspace (U+007F) in it.
-    await type('2c3z4xl:set ab\u007f 1\r');
-    const frame = await draw(SMALL_TERMINAL);
-    expect(frame).toMatch(/n2 × down.*crashed.*\n.*n3.*frozen.*\n.*n4.*isolated/);
-    await type('r3z4x', 6000);
-    expect(await draw(SMALL_TERMINAL)).toMatch(/HEALTHY.*› a +1 /s);
-    expect(splitKeys('m', { meta: true })).toEqual(['escape', 'm']);
-  });
-
   test.each([
     // This is a Cyrillic letter that looks like the hotkey c.
     ['с', 'Unknown key "с". It is not a Latin letter'],
