@@ -1,4 +1,5 @@
 import { readFileSync, readdirSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { dirname, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type ViteUserConfig, defaultExclude, defineConfig, mergeConfig } from 'vitest/config';
@@ -11,6 +12,7 @@ function toSlashes(path: string): string {
 
 const ROOT = toSlashes(fileURLToPath(new URL('.', import.meta.url)));
 const LONG_FILES = 'test/**/*.long.test.{ts,tsx}';
+const PROGRESS_REPORTER = './test/support/progress-reporter.ts';
 
 /**
  * These long tests start clients at a fixed rate that saturates a node. Beside other tests, the node would get a fraction of a core,
@@ -61,7 +63,7 @@ const SLOW_PATHS = [
   'demo/web/student-check.long',
   'node/scripts',
   'package.long',
-  'readme.long',
+  'readme',
   'server/etcd/calls',
   'server/etcd/etcdctl',
   'server/memory.long',
@@ -107,8 +109,8 @@ function createSharedConfig(mode: string): ViteUserConfig {
     // Files in dist/ change only because a source file changed, which has already triggered a run.
     server: { watch: { ignored: [`${ROOT}dist/**`] } },
     test: {
-      // The timeout is far longer than any test needs, so that tests do not fail when the machine stalls for a few seconds.
-      testTimeout: 60_000,
+      // The timeout is far longer than any test needs, because it only has to end a test that hangs.
+      testTimeout: mode === 'quick' ? 60_000 : 240_000,
       hookTimeout: 60_000,
       expect: { poll: { interval: 10, timeout: 20_000 } },
       server: { deps: { external: [/\/dist\/src\//] } },
@@ -119,33 +121,37 @@ function createSharedConfig(mode: string): ViteUserConfig {
       env: {
         // React's development build is several times slower, and users never get it.
         NODE_ENV: 'production',
-        // Node.js parses all its root certificates at startup if this is set, and the quick tests start some 200 processes. Only
-        // long tests download anything.
+        // Node.js parses all its root certificates at startup if this is set. Only long tests download anything.
         ...(mode === 'quick' ? { NODE_EXTRA_CA_CERTS: '' } : {}),
       },
       // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
       execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
       sequence: { sequencer: SlowFirstSequencer },
-      // Tests of real nodes spend half of their time waiting, so four workers keep two cores busy. Long tests compute more and
-      // start more processes, and with four workers their nodes miss timeouts.
-      maxWorkers: mode === 'long' ? 3 : 4,
+      // Each file gets a core, so that real nodes do not miss their timeouts because of another file. There are ports for eight
+      // workers (test/support/ports.ts).
+      maxWorkers: Math.min(availableParallelism(), 8),
       // Concurrent tests mostly wait, so many can run at once.
       maxConcurrency: 20,
     },
   };
 }
 
-// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest runs the tests of both.
+// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. `npm run test:area` has no mode, and runs both kinds.
 export default defineConfig(({ mode }) => {
   const shared = createSharedConfig(mode);
   const include = selectFiles(mode);
+  const globalSetup = ['test/support/build.ts'];
+
+  if (mode === 'quick') {
+    // The minimal reporter lists only failures, so that the result fits one screen.
+    const reporters = ['minimal', PROGRESS_REPORTER];
+    return mergeConfig(shared, { test: { include, exclude: [...defaultExclude, LONG_FILES], reporters, globalSetup } });
+  }
+
   const groups = [
     { name: 'alone', include: SATURATING_FILES, sequence: { groupOrder: 1 } },
-    { name: 'long', include, exclude: [...defaultExclude, ...SATURATING_FILES], sequence: { groupOrder: 2 } },
+    { name: 'together', include, exclude: [...defaultExclude, ...SATURATING_FILES], sequence: { groupOrder: 2 } },
   ];
-  const files =
-    mode === 'long'
-      ? { projects: groups.map((test) => mergeConfig(shared, { mode, test })) }
-      : { include, exclude: mode === 'quick' ? [...defaultExclude, LONG_FILES] : defaultExclude };
-  return mergeConfig(shared, { test: { ...files, globalSetup: ['test/support/build.ts'] } });
+  const projects = groups.map((test) => mergeConfig(shared, { mode, test }));
+  return mergeConfig(shared, { test: { projects, reporters: ['default', PROGRESS_REPORTER], globalSetup } });
 });

@@ -1,5 +1,5 @@
 /** Builds dist/ before the tests, because they run the built worker threads and the built modules of src/. */
-import { execSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import type { TestProject } from 'vitest/node';
 
 export default function setup(project: TestProject): void {
@@ -8,7 +8,8 @@ export default function setup(project: TestProject): void {
   project.onTestsRerun(build);
 }
 
+/** Builds, unless the build is newer than all sources. */
 function build(): void {
   if (process.env['OXIDE_KV_SKIP_BUILD'] === '1') return;
-  execSync('npm run --silent build', { stdio: 'inherit' });
+  execFileSync(process.execPath, ['bin/setup.mjs'], { stdio: 'inherit' });
 }
