@@ -6,15 +6,17 @@ describe('LineSplitter', () => {
   test('takes linear time for an endless line that arrives byte by byte', () => {
     const splitter = new LineSplitter(1_572_864);
     const oneByte = Buffer.from('x');
-    const startedMs = performance.now();
+    const buffers = new Set<ArrayBufferLike>();
     for (let i = 0; i < 1_572_864; i++) {
       splitter.push(oneByte);
       splitter.next();
+      if (i % 16_384 === 0) buffers.add(splitter.unfinishedLine.buffer);
     }
     expect(splitter.hasOverflowed).toBe(false);
     splitter.push(oneByte);
     splitter.next();
     expect(splitter.hasOverflowed).toBe(true);
-    expect(performance.now() - startedMs).toBeLessThan(10_000);
+    // Each new buffer costs a copy of the line, so their number must be logarithmic.
+    expect(buffers.size).toBeLessThan(Math.log2(1_572_864));
   });
 });

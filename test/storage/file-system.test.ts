@@ -323,7 +323,7 @@ describe('file helpers', () => {
 // Node's own recursive mkdir never returns for a path below /proc.
 test(
   '`NodeFileSystem.makeDirectory()` fails instead of hanging on a file system that cannot create directories',
-  { ...requireLinux(), timeout: 2000 },
+  requireLinux(),
   () => {
     expect(() => new NodeFileSystem().makeDirectory('/proc/oxide-kv/data')).toThrow(StorageError);
   },

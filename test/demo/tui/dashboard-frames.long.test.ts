@@ -1,5 +1,5 @@
 /** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { describeRealCluster, type NodeSummary, summarizeNodes } from '../../../src/demo/tui/dashboard-state.ts';
 import { editInput } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
@@ -155,10 +155,10 @@ describe('key presses', () => {
     await cluster.time.waitForStep();
     expect(await draw(LARGE_TERMINAL)).toContain('rewound');
     await type('u', 0);
-    await vi.waitFor(async () => expect(await draw(LARGE_TERMINAL)).toContain('HEALTHY'));
+    await expect.poll(() => draw(LARGE_TERMINAL)).toContain('HEALTHY');
     expect(await draw(LARGE_TERMINAL)).not.toContain('wins term 2');
     await type('y', 0);
-    await vi.waitFor(() => expect(session.exitMessage).toContain('oxide-kv replay "'));
+    await expect.poll(() => session.exitMessage).toContain('oxide-kv replay "');
   });
 });
 

@@ -1,12 +1,14 @@
 /** Tests that `simulate()` ends before a test runner times out. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, test } from 'vitest';
-import { simulate } from '../../../src/simulate.ts';
-import { captureFailure } from './failure.ts';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { captureFailure, simulateWithManualTimeout } from './failure.ts';
 
 test('a simulation without the seeds option ends before the default timeout of test runners', async () => {
-  const waitBuffer = new Int32Array(new SharedArrayBuffer(4));
-  const { runs } = await simulate({}, () => void Atomics.wait(waitBuffer, 0, 0, 400));
+  // Each run appears to take 400 ms of real time.
+  let nowMs = performance.now();
+  const clockSpy = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  onTestFinished(() => clockSpy.mockRestore());
+  const { runs } = await simulateWithManualTimeout({}, () => void (nowMs += 400));
   expect(runs).toBeGreaterThan(1);
   expect(runs).toBeLessThan(10);
 });

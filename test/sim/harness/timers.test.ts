@@ -46,7 +46,10 @@ async function useTimers(): Promise<readonly unknown[]> {
   setTimeout(createCallbackThatRecords('never: it was closed'), 5).close();
   setTimeout(createCallbackThatRecords('never: it was disposed of'), 5)[Symbol.dispose]();
 
-  await sleep(100);
+  const haveTimersRepeated = (): boolean => intervalCount >= 3 && refreshedCount >= 3;
+  while (!haveTimersRepeated()) await sleep(5);
+  // Timers fire in order, so a fourth repetition would come before the end of this sleep.
+  await sleep(10);
   observations.push(
     intervalCount,
     refreshedCount,

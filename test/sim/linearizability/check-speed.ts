@@ -1,21 +1,19 @@
-/** Bounds the CPU time that the linearizability checker takes. */
+/** Bounds the work that the linearizability checker does. */
 import { expect } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
-import { measureMinCpuMs } from '../../support/cpu-time.ts';
 import { type HistoryParams, generateCorrectHistory } from './history-script.ts';
 
 /**
- * Checks a correct history of `keys` keys within `limitMs` of CPU time. The limits should be five times what an idle machine
- * takes, so that they catch exponential growth but tolerate load.
+ * Checks a correct history of `keys` keys within `stepsMax` search steps. The limits should be about twice what the
+ * search takes.
  */
-export function expectCheckedWithin(params: HistoryParams, keys: number, limitMs: number): void {
+export function expectCheckedWithin(params: HistoryParams, keys: number, stepsMax: number): void {
   const history = Array.from({ length: keys }, (__, i) =>
     generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
   ).flat();
-  const check = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
-  expect(measureMinCpuMs(limitMs, () => check)).toBeLessThan(limitMs);
+  expect(checkHistory(history, { stepsMax })).toEqual({ kind: 'linearizable' });
 }
 
 function withKey(operation: Operation, key: string): Operation {

@@ -73,7 +73,7 @@ describe('checkHistory() within limits', () => {
 
 describe('checkHistory() finishes in time', () => {
   test.each<[string, HistoryParams, number, number]>([
-    ['3,000 operations of 8 clients on a key', { ...REALISTIC_HISTORY_PARAMS, operationCount: 3000 }, 1, 500],
+    ['3,000 operations of 8 clients on a key', { ...REALISTIC_HISTORY_PARAMS, operationCount: 3000 }, 1, 9000],
     [
       '3,000 plain reads and writes on a key',
       {
@@ -82,10 +82,11 @@ describe('checkHistory() finishes in time', () => {
         ratios: { ...REALISTIC_HISTORY_PARAMS.ratios, delete: 0, cas: 0 },
       },
       1,
-      500,
+      // The check of a plain register needs no search, and counts as one step.
+      1,
     ],
-    ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 500],
-  ])('%s', (_, params, keys, limitMs) => expectCheckedWithin(params, keys, limitMs));
+    ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 600],
+  ])('%s', (_, params, keys, stepsMax) => expectCheckedWithin(params, keys, stepsMax));
 });
 
 describe('shrinking', () => {

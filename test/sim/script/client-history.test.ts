@@ -18,7 +18,6 @@ import {
   parseHistoryScript,
 } from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { measureMinCpuMs } from '../../support/cpu-time.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };
@@ -89,19 +88,19 @@ describe('a long history', () => {
     }
   });
 
-  test('is checked quickly after heavy load, even if half of the writes have unknown outcomes', () => {
-    const ms = measureMinCpuMs(50, () => {
-      const history = createHistory();
-      for (let i = 0; i < 20_000; i++) {
-        const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;
-        history.begin('load', write).end(i % 40 < 20 ? 'ok' : 'unknown', write);
-      }
-      return () => {
-        history.begin('load', { kind: 'get', key: 'k1', value: undefined });
-        expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: [] });
-      };
-    });
-    expect(ms).toBeLessThan(50);
+  test('is checked with bounded work after heavy load, even if half of the writes have unknown outcomes', () => {
+    const history = createHistory();
+    for (let i = 0; i < 20_000; i++) {
+      const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;
+      history.begin('load', write).end(i % 40 < 20 ? 'ok' : 'unknown', write);
+    }
+    history.begin('load', { kind: 'get', key: 'k1', value: undefined });
+    // A key whose search exceeded the limit on steps would be listed as uncheckable.
+    expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: [] });
+
+    // The input of the search is bounded too. Old writes have been dropped, so an unknown value no longer proves a violation.
+    recordAll(history, parseHistoryScript('1 set k1 new 0-1 \n 1 get k1 other 2-3'));
+    expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: ['k1'] });
   });
 });
 

@@ -18,9 +18,9 @@ useStoppedServer();
 
 test('time runs by default and after a reset, so a lease expires by itself', async () => {
   await run('reset');
-  await putWithNewLease('session', '7', 2);
-  await run('run 1900ms');
-  await expect.poll(() => hasKey('session'), { timeout: 10_000 }).toBe(false);
+  await putWithNewLease('session', '7', 20);
+  await run('run 19.9s');
+  await expect.poll(() => hasKey('session')).toBe(false);
 });
 
 test.each(['run', 'stop'])(
