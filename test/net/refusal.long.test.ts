@@ -1,11 +1,10 @@
 /** Tests when the socket transport reports that a peer refuses connections. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { HELLO, eventually } from '../conformance/transport.ts';
 import { LinkProxy } from '../live/proxy.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, createLocalPeer } from './test-node.ts';
+import { HOST, TestNode, createLocalPeer, waitForRefusedDial } from './test-node.ts';
 
 test('reports a refusal only at the address at which the peer has responded', async () => {
   const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
@@ -33,8 +32,9 @@ test('reports no refusal while the connection from the peer is open', async () =
   peer.transport.setPeers([createLocalPeer(1, ports[0])]);
   const connectionCount = first.connectedPeers.length;
   await eventually(() => expect(first.connectedPeers.length).toBeGreaterThan(connectionCount));
+  const proxyPort = proxy.port;
   await proxy.close();
-  await sleep(300);
+  await waitForRefusedDial(proxyPort);
   expect(first.refusingPeers).toEqual([]);
   await peer.transport.close();
   await eventually(() => expect(first.refusingPeers).toContain(2));

@@ -20,7 +20,14 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, UNKNOWN_NODE_ID, createLocalPeer, createTransportFixture } from './test-node.ts';
+import {
+  HOST,
+  TestNode,
+  UNKNOWN_NODE_ID,
+  createLocalPeer,
+  createTransportFixture,
+  waitForRefusedDial,
+} from './test-node.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 
@@ -170,7 +177,7 @@ describe('SocketTransport with untrusted connections', () => {
     ],
   ])('closes the connection on %s, and accepts nothing after it', async (_name, parts, acceptedNumbers) => {
     // The timeouts are longer than the test, because they would close the connection whatever was sent on it.
-    const { node, port } = await startLoneNode({ handshakeTimeoutMs: 600_000, pingIntervalMs: 600_000 });
+    const { node, port } = await startLoneNode({ pingIntervalMs: 600_000 });
     const socket = await openSocket(port);
     const closed = once(socket, 'close');
     socket.write(concatBytes(parts));
@@ -187,12 +194,17 @@ describe('SocketTransport with untrusted connections', () => {
     const port = await findFreePorts(1);
     const node = await TestNode.open(1, port, undefined, { handshakeTimeoutMs: 50 });
     cleanups.push(() => node.transport.close());
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
     const silentSocket = await openSocket(port);
     const slowSocket = await openSocket(port);
     const validSocket = await openSocket(port);
     const closed = [once(silentSocket, 'close'), once(slowSocket, 'close')];
     slowSocket.write(HANDSHAKE.subarray(0, 10));
     validSocket.write(HANDSHAKE);
+    while (node.connectedPeers.length === 0) await new Promise((resolve) => setImmediate(resolve));
+    vi.advanceTimersByTime(50);
+    vi.useRealTimers();
     await Promise.all(closed);
     validSocket.write(VALID_MESSAGE);
     await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
@@ -350,8 +362,8 @@ describe('SocketTransport', () => {
     await peer.transport.close();
     await eventually(() => expect(node.disconnectedPeers).toEqual([2]));
     expect(peer.disconnectedPeers).toEqual([]);
-    // The node keeps redialing the peer during this pause. The failed attempts must not count as disconnections.
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    // The node keeps redialing the peer. The failed attempts must not count as disconnections.
+    await waitForRefusedDial(peerPort);
     expect(node.disconnectedPeers).toEqual([2]);
   });
 

@@ -2,7 +2,8 @@
  * Provides `TestNode`, a TCP transport that records what it receives, and a connected pair of such nodes for the conformance
  * suite.
  */
-import { expect } from 'vitest';
+import { Socket } from 'node:net';
+import { expect, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
 import {
@@ -55,7 +56,7 @@ export class TestNode {
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
-      handshakeTimeoutMs = 5000,
+      handshakeTimeoutMs = 600_000,
       pingIntervalMs = 500,
       secret,
       shouldSendHello = false,
@@ -151,4 +152,15 @@ export async function createTransportFixture(secret?: Uint8Array): Promise<Trans
       await Promise.all([nodes[1].transport.close(), nodes[2].transport.close()]);
     },
   };
+}
+
+/** Waits until this process has dialled `port` once more, and has been refused. */
+export async function waitForRefusedDial(port: number): Promise<void> {
+  const destroySpy = vi.spyOn(Socket.prototype, 'destroy');
+  const refusal = expect.objectContaining({ code: 'ECONNREFUSED', port });
+  try {
+    await eventually(() => expect(destroySpy).toHaveBeenCalledWith(refusal));
+  } finally {
+    destroySpy.mockRestore();
+  }
 }
