@@ -7,6 +7,7 @@ import { AddressCounts } from '../../src/server/node-server.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 
 const LOCAL_ADDRESS = '10.0.0.1';
+const NOT_FOUND = '{"status":"not_found"}\n';
 
 describe('AddressCounts', () => {
   test('admits connections up to the limit for each address, and admits a new connection after an old one closes', () => {
@@ -29,7 +30,7 @@ describe('AddressCounts', () => {
   });
 });
 
-/** Connects, and returns what the server sends until it closes the connection or 100 ms have passed. */
+/** Connects, sends a request, and returns the first line from the server. The connection stays open. */
 function openConnection(
   port: number,
   localAddress: string,
@@ -38,10 +39,13 @@ function openConnection(
     const socket = connect({ port, host: '127.0.0.1', localAddress });
     let text = '';
     const finish = (): void => resolve({ text, close: () => void socket.destroy() });
-    socket.on('data', (chunk) => (text += chunk.toString()));
+    socket.on('data', (chunk) => {
+      text += chunk.toString();
+      if (text.endsWith('\n')) finish();
+    });
     socket.on('error', () => undefined);
     socket.on('close', finish);
-    setTimeout(finish, 100);
+    socket.write('{"Get":{"key":"a"}}\n');
   });
 }
 
@@ -55,8 +59,8 @@ describe('a server with remote clients', requireLinux(), () => {
     const connections = [];
     for (let i = 0; i < 3; i++) connections.push(await openConnection(server.port, '127.0.0.2'));
     expect(connections.map(({ text }) => text)).toEqual([
-      '',
-      '',
+      NOT_FOUND,
+      NOT_FOUND,
       '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsPerAddressMax is 2"}\n',
     ]);
     connections.push(await openConnection(server.port, '127.0.0.1'), await openConnection(server.port, '127.0.0.3'));
@@ -64,7 +68,7 @@ describe('a server with remote clients', requireLinux(), () => {
     connections[0]?.close();
     while (server.connectionCount === 4) await new Promise((resolve) => setImmediate(resolve));
     connections.push(await openConnection(server.port, '127.0.0.2'));
-    expect(connections.at(-1)?.text).toBe('');
+    expect(connections.at(-1)?.text).toBe(NOT_FOUND);
     for (const { close } of connections) close();
     await server.close();
   });

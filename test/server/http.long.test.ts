@@ -3,19 +3,26 @@ import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import type { ServerLimits } from '../../src/server/connection.ts';
 import { detectProtocol } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
+import { LONG_TIMEOUTS, waitForServerClock } from './server-clock.ts';
 
 let service: FakeService;
 let server: NodeServer;
 
+async function openServer(timeouts: Partial<ServerLimits> = {}): Promise<void> {
+  await server?.close();
+  const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
+  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+}
+
 beforeEach(async () => {
   service = new FakeService();
-  const limits = { idleMs: 400, partialRequestMs: 200, lingerMs: 100, writeStallMs: 300 };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  await openServer();
 });
 
 afterEach(() => server.close());
@@ -158,6 +165,7 @@ describe('pipelined requests', () => {
   });
 
   test('cannot keep a watch open after a disconnect, even if so many are queued that the server stops reading', async () => {
+    await openServer({ idleMs: 400 });
     const connection = await openRawConnection(server.port);
     connection.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
     connection.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
@@ -195,6 +203,7 @@ describe('timeouts', () => {
     ['a body', 'POST /v3/kv/range HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"key"'],
     ['a prefix that is too short to identify the protocol', 'POS'],
   ])('%s times out after partialRequestMs if the rest never arrives', async (_, text) => {
+    await openServer({ partialRequestMs: 200 });
     const startMs = performance.now();
     await sendAndReadAll(server.port, text);
     expect(performance.now() - startMs).toBeGreaterThan(150);
@@ -202,28 +211,28 @@ describe('timeouts', () => {
   });
 
   test('a body may take longer than partialRequestMs as long as it keeps arriving', async () => {
+    await openServer({ partialRequestMs: 200 });
     const connection = await openRawConnection(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     connection.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);
-    for (const startMs = performance.now(); performance.now() - startMs < 500;) {
-      connection.socket.write(`10\r\n${' '.repeat(16)}\r\n`);
-      await new Promise((resolve) => void setImmediate(resolve));
-    }
+    // Each chunk extends the deadline by 64 ms, which is more than the server's clock can advance between two chunks.
+    const chunkTimer = setInterval(() => connection.socket.write(`40\r\n${' '.repeat(64)}\r\n`), 5);
+    await waitForServerClock(400).finally(() => clearInterval(chunkTimer));
     connection.socket.write('1\r\n}\r\n0\r\n\r\n');
     expect(await connection.closed).toMatch(/^HTTP\/1\.1 200 OK/);
   });
 
   test('an idle connection closes after idleMs, even between requests', async () => {
+    await openServer({ idleMs: 400 });
     const connection = await openRawConnection(server.port);
-    connection.socket.write('GET /livez HTTP/1.1\r\n\r\n');
-    // The response has six lines.
-    await connection.waitForLines(6);
     const startMs = performance.now();
+    connection.socket.write('GET /livez HTTP/1.1\r\n\r\n');
     expect(await connection.closed).toMatch(/ok\n$/);
     expect(performance.now() - startMs).toBeGreaterThan(300);
   });
 
   test('a watch may be silent for longer than idleMs', async () => {
+    await openServer({ idleMs: 400, writeStallMs: 300, partialRequestMs: 200 });
     const watch = await openRawConnection(server.port);
     watch.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
     // Seven lines mean that the response to the watch has begun.
@@ -235,6 +244,7 @@ describe('timeouts', () => {
   });
 
   test('a connection that never sends anything is closed, and is then no longer counted', async () => {
+    await openServer({ idleMs: 400 });
     const socket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void socket.once('close', resolve).resume());
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));

@@ -6,8 +6,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { type RawConnection, sendAndReadLines, openRawConnection } from './raw-connection.ts';
-
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
+import { LONG_TIMEOUTS, waitForServerClock } from './server-clock.ts';
 
 let service: StoreService;
 let server: NodeServer;
@@ -128,7 +127,7 @@ describe('the read deadline', () => {
     const client = new GrpcClient(server.port);
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
     for (let count = 1; count <= 2; count++) {
-      await sleep(400);
+      await waitForServerClock(300);
       call.send({ ID: 1 });
       await expect.poll(() => call.responses).toHaveLength(count);
     }
@@ -136,11 +135,15 @@ describe('the read deadline', () => {
   });
 });
 
+function countWrites(): number {
+  return service.requests.filter(({ kind }) => kind === 'write').length;
+}
+
 describe('the memory budget of all clients', () => {
   const PADDING = 'x'.repeat(16_000);
   const put = { key: 'YQ==' };
 
-  beforeEach(() => openServer({ memoryBudgetBytes: 420_000, lingerMs: 100 }));
+  beforeEach(() => openServer({ ...LONG_TIMEOUTS, memoryBudgetBytes: 420_000, lingerMs: 100 }));
 
   /** Opens clients that have sent a part of their requests, cycling through the protocols. */
   async function sendPartialRequests(count: number): Promise<readonly RawConnection[]> {
@@ -168,6 +171,8 @@ describe('the memory budget of all clients', () => {
     const openStream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
     const connections = await sendPartialRequests(18);
     await expect.poll(putOverHttp).toBe(503);
+    // Some of those puts may have succeeded before the server had read all partial requests.
+    const earlierWriteCount = countWrites();
     // The gRPC status code 8 is RESOURCE_EXHAUSTED.
     expect(await client.call('/etcdserverpb.KV/Put', put)).toMatchObject({
       code: 8,
@@ -185,7 +190,7 @@ describe('the memory budget of all clients', () => {
     for (const [i, connection] of connections.entries())
       connection.socket.write(['"}}\n', '"}', buildFrame(0, 1, '"}')][i % 3] ?? '', 'latin1');
     // The writes are the 18 completed requests and the lease renewal.
-    await expect.poll(() => service.requests.filter(({ kind }) => kind === 'write').length).toBe(19);
+    await expect.poll(countWrites).toBe(earlierWriteCount + 19);
     await expect.poll(putOverHttp).toBe(200);
     for (const connection of connections) connection.socket.destroy();
     client.close();

@@ -37,7 +37,7 @@ test.each([false, true])(
     const gets = keys.map((key) => ({ Get: { key, concurrent } }));
     const requests = [...gets, { Set: { key: 'k19', value: 'new' } }].slice(0, concurrent ? -1 : undefined);
     socket.write(requests.map((request) => `${JSON.stringify(request)}\n`).join(''));
-    await expect.poll(() => lines().length, { timeout: 4000 }).toBe(requests.length);
+    await expect.poll(() => lines().length).toBe(requests.length);
     expect(lines().flatMap((line) => /"data":"(\w+)/.exec(line)?.[1] ?? [])).toEqual(keys);
   },
 );

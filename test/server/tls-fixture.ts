@@ -1,8 +1,11 @@
 /** Starts servers and clients for the tests of TLS. */
 import { type ConnectOptions, connect } from '../../src/client/connect.ts';
 import type { Certificates } from '../../src/net/tls.ts';
+import type { NodeService } from '../../src/net/protocol.ts';
+import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService } from './fake-service.ts';
+import { LONG_TIMEOUTS } from './server-clock.ts';
 
 /** The servers that the current test has started. */
 export const servers: NodeServer[] = [];
@@ -12,8 +15,12 @@ export async function closeServers(): Promise<void> {
 }
 
 /** Starts a server, and returns its port. */
-export async function startServer(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
-  const limits = { idleMs: 2000, partialRequestMs: 300, lingerMs: 100, writeStallMs: 500 };
+export async function startServer(
+  tls: Certificates | undefined,
+  service: NodeService = new FakeService(),
+  timeouts: Partial<ServerLimits> = {},
+): Promise<number> {
+  const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
   const server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -26,9 +33,9 @@ export async function startServer(tls: Certificates | undefined, service = new F
   return server.port;
 }
 
-/** Sets a key and gets it. */
+/** Sets a key and gets it. The timeout outlasts the test, so a rejection shows that the client did not wait for it. */
 export async function setAndGet(port: number, options: ConnectOptions): Promise<string | undefined> {
-  const client = await connect(`127.0.0.1:${port}`, { timeoutMs: 5000, ...options });
+  const client = await connect(`127.0.0.1:${port}`, { timeoutMs: 600_000, ...options });
   try {
     await client.set('a', '1');
     return await client.getText('a');

@@ -3,21 +3,22 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
+import { createPut } from '../../src/kv/operation.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
-import { createGetReply } from '../support/requests.ts';
+import { StoreService } from './etcd/store-service.ts';
 import { FakeService } from './fake-service.ts';
 import { openRawConnection } from './raw-connection.ts';
 import { closeServers, servers, setAndGet, startServer } from './tls-fixture.ts';
 
 afterEach(closeServers);
 
-/** Sends `text` and reads no response. Returns the milliseconds until the server closes the connection. */
+/** Sends `text` and reads no response. Returns the milliseconds from connecting until the server closes the connection. */
 async function measureTimeUntilClose(port: number, text: string): Promise<number> {
+  const startMs = performance.now();
   const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
-  const startMs = performance.now();
   socket.write(text);
   await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
   socket.destroy();
@@ -26,18 +27,18 @@ async function measureTimeUntilClose(port: number, text: string): Promise<number
 
 describe('the limits of the server apply over TLS', () => {
   test('the connection of a client that sends nothing is closed after idleMs', async () => {
-    expect(await measureTimeUntilClose(await startServer(NODE_CERT), '')).toBeGreaterThan(1900);
+    const port = await startServer(NODE_CERT, new FakeService(), { idleMs: 2000, partialRequestMs: 300 });
+    expect(await measureTimeUntilClose(port, '')).toBeGreaterThan(1900);
   });
 
   test('the connection of a client that reads nothing is closed after writeStallMs, for JSON lines and HTTP/1.1', async () => {
-    const service = new FakeService();
-    service.data.set('k', new Uint8Array(1_500_000));
-    const port = await startServer(NODE_CERT, service);
+    const service = new StoreService();
+    service.apply(createPut('k', 'v'.repeat(1_500_000)));
+    const port = await startServer(NODE_CERT, service, { writeStallMs: 500 });
     const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
     expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
     const head = `POST /v3/kv/range HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`;
-    service.intercept = () => createGetReply(new Uint8Array(1_500_000), 1);
     expect(await measureTimeUntilClose(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
   });
 });
@@ -60,7 +61,10 @@ async function captureClientHello(): Promise<Buffer> {
 test('corrupted and abandoned handshakes do not affect other clients', async () => {
   const random = new Random('handshakes');
   const hello = await captureClientHello();
-  const port = await startServer({ ...NODE_CERT, ca: CA_CERT });
+  const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, new FakeService(), {
+    idleMs: 2000,
+    partialRequestMs: 300,
+  });
   for (let i = 0; i < 400; i++) {
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),

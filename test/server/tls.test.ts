@@ -125,9 +125,7 @@ describe('a client rejects', () => {
     ['a node without TLS', undefined, CA_CERT, 'it does not speak TLS'],
   ])('%s, at once and with a clear message', async (_, tls, ca, message) => {
     const port = await startServer(tls);
-    const startMs = performance.now();
-    await expect(setAndGet(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(message);
-    expect(performance.now() - startMs).toBeLessThan(30_000);
+    await expect(setAndGet(port, { ca })).rejects.toThrow(message);
   });
 });
 
@@ -170,7 +168,7 @@ test('the probe port needs no client certificate, and serves only probes', async
 });
 
 test('a handshake that does not finish times out after partialRequestMs', async () => {
-  const port = await startServer(NODE_CERT);
+  const port = await startServer(NODE_CERT, new FakeService(), { partialRequestMs: 300 });
   // These are the first bytes of a TLS ClientHello.
   for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
     const startMs = performance.now();

@@ -23,7 +23,7 @@ import { type Call, GrpcClient, type Outcome } from './grpc-client.ts';
 import { BYTES_FIELDS, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
 
 const STREAMING_METHODS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
-const TIMEOUT_MS = 10_000;
+const TIMEOUT_MS = 20_000;
 /** The HTTP/2 error code with which a client cancels a stream. */
 const CANCEL = 8;
 

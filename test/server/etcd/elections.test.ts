@@ -4,7 +4,7 @@
  * The gRPC status codes in this file are OK (0), UNKNOWN (2), DEADLINE_EXCEEDED (4) and UNAVAILABLE (14).
  */
 import { connect } from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
@@ -54,7 +54,10 @@ describe('a client that waits for a lock', () => {
   beforeEach(() => startWaiting(7));
 
   test('leaves the queue when its call times out', async () => {
-    const call = await startWaiting(8, LOCK, { 'grpc-timeout': '50m' });
+    const call = await startWaiting(8, LOCK, { 'grpc-timeout': '1H' });
+    const now = performance.now.bind(performance);
+    const clockSpy = vi.spyOn(performance, 'now').mockImplementation(() => now() + 3_600_000);
+    onTestFinished(() => clockSpy.mockRestore());
     expect(await call.outcome).toMatchObject({ code: 4 });
     await waitUntil(() => service.machine.get('l/8') === undefined);
   });

@@ -10,11 +10,12 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'v
 import { createPut } from '../../../src/kv/operation.ts';
 import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
-import { SERVER_LIMITS } from '../../../src/server/connection.ts';
+import { SERVER_LIMITS, type ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
+import { LONG_TIMEOUTS } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
@@ -24,17 +25,28 @@ let service: StoreService;
 let server: NodeServer;
 let client: GrpcClient;
 
-beforeEach(async () => {
-  service = new StoreService();
-  const limits = { idleMs: 300, writeStallMs: 300, partialRequestMs: 200, lingerMs: 100 };
+async function openServer(timeouts: Partial<ServerLimits> = {}): Promise<void> {
+  const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
   client = new GrpcClient(server.port);
-});
+}
 
-afterEach(async () => {
+async function closeServer(): Promise<void> {
   client.close();
   await server.close();
+}
+
+async function reopenServer(timeouts: Partial<ServerLimits>): Promise<void> {
+  await closeServer();
+  await openServer(timeouts);
+}
+
+beforeEach(async () => {
+  service = new StoreService();
+  await openServer();
 });
+
+afterEach(closeServer);
 
 describe('admission control', () => {
   const limits = { ...SERVER_LIMITS, inFlightMax: 4, writeBufferBytesMax: 3 * MIB, readBufferBytesMax: 1000 };
@@ -137,12 +149,13 @@ describe('requests', () => {
 
 describe('timeouts', () => {
   test('an idle connection is closed, but one with an open call is not', async () => {
+    await reopenServer({ idleMs: 300, writeStallMs: 300, partialRequestMs: 200 });
     const watchingClient = new GrpcClient(server.port);
     const watch = watchingClient.open('/etcdserverpb.Watch/Watch');
     watch.send({ create_request: { key: b64('k') } });
     await client.call('/etcdserverpb.KV/Range', { key: b64('k') });
     await new Promise((resolve) => void client.socket.once('close', resolve));
-    expect(server.connectionCount).toBe(1);
+    await expect.poll(() => server.connectionCount).toBe(1);
     watchingClient.close();
   });
 

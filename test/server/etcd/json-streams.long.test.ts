@@ -9,6 +9,7 @@ import { NO_LEADER } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { openRawConnection } from '../raw-connection.ts';
 import { StoreService } from './store-service.ts';
+import { waitForServerClock } from '../server-clock.ts';
 
 let service: StoreService;
 let server: NodeServer;
@@ -71,7 +72,7 @@ describe.each([
       body.write('{"ID":5}\n');
       await expect.poll(lines).toHaveLength(count);
       // The pause is longer than the 200 ms that the server allows for an incomplete request.
-      await new Promise((resolve) => void setTimeout(resolve, 350));
+      await waitForServerClock(275);
     }
     expect(lines().filter((line) => RENEWAL_RESPONSE.test(line))).toHaveLength(3);
     expect(hasEnded()).toBe(false);
@@ -107,7 +108,7 @@ describe.each([
     }
     // The watches continue after the end of the body.
     body.end();
-    await new Promise((resolve) => void setTimeout(resolve, 350));
+    await waitForServerClock(275);
     expect(hasEnded()).toBe(false);
   });
 
@@ -174,7 +175,7 @@ test('a stream waits for the responses to earlier requests on its connection', a
   connection.socket.write(`POST /v3/kv/put HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
   connection.socket.write('POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{"ID":5}\r\n');
   await expect.poll(() => service.requests.length).toBe(1);
-  await new Promise((resolve) => void setTimeout(resolve, 50));
+  await waitForServerClock(25);
   expect(service.requests).toHaveLength(1);
   service.deliver = (send) => send();
   for (const send of heldReplies) send();

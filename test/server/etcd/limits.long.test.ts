@@ -2,11 +2,12 @@
 import { afterEach, beforeEach, describe, expect, test, onTestFinished, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
+import type { ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient, type Call } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 import { FairSocket } from '../../../src/server/turns.ts';
-import { waitForServerClock } from '../server-clock.ts';
+import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
@@ -16,17 +17,28 @@ let service: StoreService;
 let server: NodeServer;
 let client: GrpcClient;
 
-beforeEach(async () => {
-  service = new StoreService();
-  const limits = { idleMs: 300, writeStallMs: 300, partialRequestMs: 200, lingerMs: 100 };
+async function openServer(timeouts: Partial<ServerLimits> = {}): Promise<void> {
+  const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
   client = new GrpcClient(server.port);
-});
+}
 
-afterEach(async () => {
+async function closeServer(): Promise<void> {
   client.close();
   await server.close();
+}
+
+async function reopenServer(timeouts: Partial<ServerLimits>): Promise<void> {
+  await closeServer();
+  await openServer(timeouts);
+}
+
+beforeEach(async () => {
+  service = new StoreService();
+  await openServer();
 });
+
+afterEach(closeServer);
 
 describe('responses', () => {
   test('a range response of 50 MiB arrives complete, and the server reads it in pages at one revision', async () => {
@@ -63,6 +75,7 @@ describe('responses', () => {
   });
 
   test('a client may keep the flow-control window of its stream closed indefinitely', async () => {
+    await reopenServer({ idleMs: 300, writeStallMs: 300, partialRequestMs: 200 });
     for (let i = 0; i < 6; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const call = client.open('/etcdserverpb.KV/Range');
     call.stream.pause();
@@ -98,6 +111,7 @@ describe('responses', () => {
   });
 
   test('a client that reads nothing is sent only a few responses, and then its connection is reset', async () => {
+    await reopenServer({ writeStallMs: 300 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
     // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b64('k') };

@@ -376,9 +376,9 @@ describe('calls', () => {
 
   test('grpc-timeout sets the timeout of the request at the node', async () => {
     const get = { key: b64('a') };
-    await client.call('/etcdserverpb.KV/Range', get, { 'grpc-timeout': '5S' });
+    await client.call('/etcdserverpb.KV/Range', get, { 'grpc-timeout': '500S' });
     await client.call('/etcdserverpb.KV/Range', get);
-    expect(service.submitOptions.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
+    expect(service.submitOptions.map(({ timeoutMs }) => timeoutMs)).toEqual([500_000, undefined]);
   });
 
   test('writes are submitted with the option that lets the node retry them without applying them twice', async () => {

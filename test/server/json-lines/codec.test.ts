@@ -215,11 +215,10 @@ describe('parseJson()', () => {
   });
 
   test('takes linear time for backslashes and quotes', () => {
-    const startMs = performance.now();
-    for (const text of [`"${'\\\\'.repeat(700_000)}"`, `"${'\\"'.repeat(700_000)}"`, `"${'\\'.repeat(1_400_001)}"`]) {
-      tryParse(() => parseJson(text));
-    }
-    expect(performance.now() - startMs).toBeLessThan(5_000);
+    // A quadratic parser would take hundreds of billions of steps for each of these strings, and the test would not end.
+    expect(parseJson(`"${'\\\\'.repeat(700_000)}"`)).toHaveLength(700_000);
+    expect(parseJson(`"${'\\"'.repeat(700_000)}"`)).toHaveLength(700_000);
+    expect(tryParse(() => parseJson(`"${'\\'.repeat(1_400_001)}"`))).toBeUndefined();
   });
 });
 

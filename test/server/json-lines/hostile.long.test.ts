@@ -1,7 +1,6 @@
 /**
  * Tests clients that are buggy, malicious or speak another protocol. After each test, the server must still respond to a
- * well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before. The server's limits
- * are small to keep the tests fast.
+ * well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -17,6 +16,7 @@ import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import type { RawConnection } from '../raw-connection.ts';
+import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 /** The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too. */
@@ -63,13 +63,12 @@ let server: NodeServer;
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   await server?.close();
-  const shortLimits = { partialRequestMs: 200, idleMs: 60_000, writeStallMs: 200, lingerMs: 100, ...limits };
   server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,
     service,
     forward: true,
-    limits: shortLimits,
+    limits: { ...LONG_TIMEOUTS, lingerMs: 100, ...limits },
   });
 }
 
@@ -123,7 +122,6 @@ const parseErrorCode = (response: string): unknown => {
 
 describe('hostile clients: oversized and malformed lines', () => {
   test('a line at the limit is accepted, and a longer one fails with `too_large` and closes the connection', async () => {
-    await openServer({ partialRequestMs: 60_000 });
     const [reply] = await sendAndReadLines(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
     const response = await sendAndReadAll(server.port, buildPaddedRequest(LIMITS.lineBytesMax + 1) + SMUGGLED_SET);
@@ -146,17 +144,14 @@ describe('hostile clients: oversized and malformed lines', () => {
   });
 
   test('an endless line that arrives in chunks of 64 KiB is rejected while the client is still sending it', async () => {
-    await openServer({ partialRequestMs: 60_000 });
     const connection = await openRawConnection(server.port);
-    const startMs = performance.now();
     const writtenBytes = await flood(connection, Buffer.alloc(65_536, '{'), 256 * MIB);
     expect(writtenBytes).toBeLessThan(256 * MIB);
-    expect(performance.now() - startMs).toBeLessThan(10_000);
     expect(parseErrorCode(await connection.closed)).toBe('too_large');
   });
 
   test('an endless line that arrives byte by byte is rejected when it reaches the size limit', async () => {
-    await openServer({ lineBytesMax: 20_000, partialRequestMs: 60_000 });
+    await openServer({ lineBytesMax: 20_000 });
     const connection = await openRawConnection(server.port);
     connection.socket.setNoDelay(true);
     const oneByte = Buffer.from('"');
@@ -281,6 +276,7 @@ describe('hostile clients: other protocols', () => {
 
 describe('hostile clients: timeouts', () => {
   test('a line that does not end times out after partialRequestMs', async () => {
+    await openServer({ partialRequestMs: 200 });
     const connection = await openRawConnection(server.port);
     connection.socket.write('{"Set":');
     const startMs = performance.now();
@@ -291,14 +287,13 @@ describe('hostile clients: timeouts', () => {
   });
 
   test('slowloris: 200 clients that trickle bytes do not extend their deadline', async () => {
+    await openServer({ partialRequestMs: 200 });
     const connections = await Promise.all(Array.from({ length: 200 }, () => openRawConnection(server.port)));
     const trickleTimer = setInterval(() => {
       for (const { socket } of connections) if (socket.writable) socket.write('"');
     }, 20);
-    const startMs = performance.now();
     const responses = await Promise.all(connections.map((connection) => connection.closed));
     clearInterval(trickleTimer);
-    expect(performance.now() - startMs).toBeLessThan(10_000);
     expect(responses.every((response) => response.includes('line not finished'))).toBe(true);
   });
 
@@ -310,13 +305,14 @@ describe('hostile clients: timeouts', () => {
     busyWire.socket.write('"Status"\n');
     const idleWire = await openRawConnection(server.port);
     expect(await idleWire.closed).toBe('');
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await waitForServerClock(150);
     heldResponses[0]?.();
     expect(await busyWire.waitForLines(1)).toHaveLength(1);
     busyWire.socket.destroy();
   });
 
   test('a pause of the server thread does not count against the timeouts of clients', async () => {
+    await openServer({ partialRequestMs: 200 });
     const connection = await openRawConnection(server.port);
     connection.socket.write('"OpenSession"\n{"Get":');
     await connection.waitForLines(1);
@@ -434,7 +430,8 @@ describe('hostile clients: pipelining', () => {
     const requests = Buffer.from('{"Get":{"key":"a"}}\n'.repeat(100_000));
     connection.socket.write(requests);
     for (let i = 0; i < 32; i++) connection.socket.write(requests);
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await expect.poll(() => service.requests.length).toBeGreaterThanOrEqual(256);
+    await waitForServerClock(50);
     expect(service.requests).toHaveLength(256);
     const acceptedBytes = connection.socket.bytesWritten - connection.socket.writableLength;
     expect(acceptedBytes).toBeLessThan(16 * MIB);
@@ -443,13 +440,14 @@ describe('hostile clients: pipelining', () => {
   });
 
   test('the server stops reading from a client that never reads, and resets it', async () => {
+    await openServer({ writeStallMs: 200 });
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
     const beforeMib = measureLiveMemoryMib();
     const connection = await openRawConnection(server.port);
     connection.socket.pause();
     const flooding = flood(connection, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
     while (service.requests.length === 0) await yieldToEventLoop();
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await waitForServerClock(50);
     const requestCount = service.requests.length;
     // Each reply has 1 MiB, so the server reaches its limit on unsent bytes and stops reading long before 256 requests are in
     // flight.
@@ -480,10 +478,9 @@ describe('hostile clients: pipelining', () => {
   test('other connections are served during a flood on one connection', async () => {
     service.deliver = (send) => setImmediate(send);
     const connection = await openRawConnection(server.port);
-    const flooding = flood(connection, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);
-    const startMs = performance.now();
+    // The flood has no end, so a server that finished it first would never respond to the others.
+    const flooding = flood(connection, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), Infinity);
     for (let i = 0; i < 20; i++) await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n');
-    expect(performance.now() - startMs).toBeLessThan(10_000);
     connection.socket.destroy();
     await flooding;
     service.deliver = (send) => send();

@@ -20,7 +20,7 @@ import type { ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { createGetRequest } from '../../support/requests.ts';
 import { StoreService } from '../etcd/store-service.ts';
-import { waitForServerClock } from '../server-clock.ts';
+import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
 const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
@@ -99,13 +99,12 @@ let connections: TestConnection[] = [];
 
 async function startServerAndConnect(limits: Partial<ServerLimits> = {}): Promise<TestConnection> {
   await server?.close();
-  const shortLimits = { partialRequestMs: 100, idleMs: 60_000, lingerMs: 50, ...limits };
   server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,
     service,
     forward: true,
-    limits: shortLimits,
+    limits: { ...LONG_TIMEOUTS, lingerMs: 50, ...limits },
   });
   return openConnection();
 }
@@ -171,7 +170,7 @@ describe('the server ends a call and ignores its further input', () => {
   });
 
   test('if a message stays incomplete', async () => {
-    const call = (await startServerAndConnect()).startCall('test');
+    const call = (await startServerAndConnect({ partialRequestMs: 100 })).startCall('test');
     // The gRPC prefix announces nine bytes, but only one follows.
     call.stream.write(Uint8Array.of(0, 0, 0, 0, 9, 0x0a));
     expect(await call.waitForEnd()).toEqual({
@@ -181,7 +180,7 @@ describe('the server ends a call and ignores its further input', () => {
   });
 
   test('when the node stops, after it has responded to pending requests', async () => {
-    const call = (await startServerAndConnect({ lingerMs: 5_000 })).startCall('test').watch(1, 'w');
+    const call = (await startServerAndConnect({ lingerMs: 600_000 })).startCall('test').watch(1, 'w');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
     call.sendRequest(PUT);
@@ -217,7 +216,7 @@ describe('the server bounds the memory that it uses for a client', () => {
   });
 
   test('whose large messages must wait for earlier requests, and does not time them out', async () => {
-    const call = (await startServerAndConnect({ inFlightMax: 1 })).startCall('test');
+    const call = (await startServerAndConnect({ inFlightMax: 1, partialRequestMs: 100 })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
     // These messages exceed the stream's flow-control window.
