@@ -2,10 +2,8 @@ import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { concatBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
-import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { Flag, FrameType } from '../../src/net/http2/frames.ts';
+import { FrameType } from '../../src/net/http2/frames.ts';
 import { Random } from '../../src/lib/random.ts';
-import { writePrefix } from '../../src/net/grpc-frames.ts';
 import { type Handshake, PeerCall } from '../../src/net/peer-stream.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
@@ -20,6 +18,14 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
+import {
+  createCallHeaders,
+  encodeCallStart,
+  encodeHandshake,
+  encodeLengthPrefix,
+  encodeMessage,
+  encodeOpeningFrames,
+} from './peer-frames.ts';
 import {
   HOST,
   TestNode,
@@ -36,39 +42,6 @@ afterEach(async () => {
 });
 
 describeTransport('SocketTransport', () => createTransportFixture());
-
-/** Encodes the SETTINGS and HEADERS frames that a client or server sends first, with the given header fields. */
-function encodeOpeningFrames(fields: Readonly<Record<string, string>>, streamId = 1): Uint8Array {
-  const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
-  return concatBytes([buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, streamId, encoded)]);
-}
-
-/** Creates the header fields of a call whose handshake header is `text`. */
-function createCallHeaders(text: string, path = '/oxide_kv.Peers/Stream'): Readonly<Record<string, string>> {
-  return { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
-}
-
-/** Encodes the start of a gRPC call between nodes. `text` is the handshake header: "PROTOCOL NODE_ID RUN_ID VERSION". */
-function encodeCallStart(text: string, path?: string): Uint8Array {
-  return concatBytes([PREFACE, encodeOpeningFrames(createCallHeaders(text, path))]);
-}
-
-/** Encodes the handshake of a node. `runId` is a random number that identifies one process of the node. */
-function encodeHandshake(id: number | string, runId: number = 5, protocol: number = PROTOCOL_VERSION): Uint8Array {
-  return encodeCallStart(`${protocol} ${id} ${runId} 0.9.0`);
-}
-
-/** Encodes a message as it is sent over the wire. */
-function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
-  return buildFrame(FrameType.data, 0, 1, encodeBatch(envelopes));
-}
-
-/** Encodes a DATA frame with a gRPC length prefix that announces a message of `length` bytes. */
-function encodeLengthPrefix(length: number): Uint8Array {
-  const prefix = new Uint8Array(13);
-  writePrefix(prefix, length);
-  return buildFrame(FrameType.data, 0, 1, prefix);
-}
 
 const HANDSHAKE = encodeHandshake(2);
 const VALID_MESSAGE = encodeMessage(createNumberedEnvelope(7));
