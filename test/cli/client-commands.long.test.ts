@@ -9,6 +9,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { type CommandResult, runInProcess } from './fake-context.ts';
 import { decodeWriteOperation } from '../../src/net/request-kinds.ts';
+import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../support/client-timeouts.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -485,7 +486,7 @@ test('suggests a cause when the port does not serve clients', async () => {
     await once(unrelatedServer.listen(0, '127.0.0.1'), 'listening');
     const address = unrelatedServer.address();
     const port = typeof address === 'object' ? address?.port : undefined;
-    const argv = ['get', 'k', '-e', `127.0.0.1:${port}`, '--timeout', '300'];
+    const argv = ['get', 'k', '-e', `127.0.0.1:${port}`];
     const { code, err } = await runCommand(argv);
     messages.push(`${code} ${err}`);
     unrelatedServer.close();
@@ -497,10 +498,11 @@ test('suggests a cause when the port does not serve clients', async () => {
 });
 
 test('a command that times out reports that there is no leader, and suggests the status command', async () => {
+  const timeouts = new ClientTimeouts();
   service.status = { ...STATUS, leader: undefined };
   service.deliver = (send, request) => (request.kind === 'status' ? send() : undefined);
   const endpoint = `127.0.0.1:${server.port}`;
-  const { err } = await runCommand(['get', 'k', '-e', endpoint, '--timeout', '200']);
+  const { err } = await timeouts.expireAfterAttempts(1, runCommand(['get', 'k', '-e', endpoint, ...LONG_TIMEOUT_ARGS]));
   expect(err).toBe(
     `oxide-kv: No answer in time: no leader is known. For the state of the nodes, run \`oxide-kv status -e ${endpoint}\`\n`,
   );
@@ -510,10 +512,14 @@ test.each([
   ['get', 'k'],
   ['set', 'k', 'v'],
 ])("%s reports the node's last error when it times out", async (...argv) => {
+  const timeouts = new ClientTimeouts();
   service.status = { ...STATUS, leader: undefined, members: [] };
   service.intercept = ({ kind }) =>
     kind === 'status' ? undefined : createErrorReply('unavailable', 'This node waits to be added to a cluster');
-  const { err } = await runCommand([...argv, '-e', `127.0.0.1:${server.port}`, '--timeout', '200']);
+  const { err } = await timeouts.expireAfterAttempts(
+    2,
+    runCommand([...argv, '-e', `127.0.0.1:${server.port}`, ...LONG_TIMEOUT_ARGS]),
+  );
   expect(err).toMatch(/^oxide-kv: No answer in time: This node waits to be added to a cluster/);
 });
 
@@ -524,15 +530,20 @@ test('transfer prints the id of the new leader', async () => {
 });
 
 test('transfer reports an unknown outcome if the target may still become leader', async () => {
+  const timeouts = new ClientTimeouts();
   const reason = 'Node 2 did not take over in time; it may still become leader';
   const message = `Outcome unknown, it may or may not have happened: ${reason}. For the state of the nodes, run \`oxide-kv status\``;
   service.intercept = () => ({ kind: 'error', code: 'unknown', message: reason });
-  expect(await runCommand(['transfer', '2', '--timeout', '200'])).toEqual({
+  expect(await timeouts.expireAfterAttempts(2, runCommand(['transfer', '2', ...LONG_TIMEOUT_ARGS]))).toEqual({
     code: 75,
     out: '',
     err: `oxide-kv: ${message}\n`,
   });
-  expect(JSON.parse((await runCommand(['transfer', '2', '--timeout', '200', '--json'])).out)).toEqual({
+  expect(
+    JSON.parse(
+      (await timeouts.expireAfterAttempts(2, runCommand(['transfer', '2', ...LONG_TIMEOUT_ARGS, '--json']))).out,
+    ),
+  ).toEqual({
     ok: false,
     code: 'unknown',
     message,

@@ -10,6 +10,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { until } from '../cluster/support.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
+import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../support/client-timeouts.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { startServe } from './serve-fixture.ts';
 import { runInProcess } from './fake-context.ts';
@@ -55,13 +56,16 @@ describe('without a server', () => {
   });
 
   test('a write without a response is reported as having an unknown outcome', async () => {
+    const timeouts = new ClientTimeouts();
     const service = new FakeService();
     service.deliver = (send, request) => {
       if (request.kind === 'status' || isOpenSessionRequest(request)) send();
     };
     const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
     const address = `127.0.0.1:${server.port}`;
-    const result = await runInProcess(['set', 'k', 'v', '--json', '--timeout', '500', '-e', address]);
+    const command = runInProcess(['set', 'k', 'v', '--json', ...LONG_TIMEOUT_ARGS, '-e', address]);
+    await until('the node has the write', () => service.writeCount > 0);
+    const result = await timeouts.expire(command);
     expect(JSON.parse(result.out)).toMatchObject({
       ok: false,
       code: 'unknown',

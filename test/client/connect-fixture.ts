@@ -4,6 +4,7 @@ import { type ConnectOptions, type RemoteClient, connect } from '../../src/clien
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS as FULL_STATUS } from '../server/fake-service.ts';
 import { type UnaryService, getServerEndpoint, closeAll, closeLater, openServer } from './servers.ts';
+import { LONG_TIMEOUT } from '../support/client-timeouts.ts';
 
 export let service: FakeService;
 export let server: NodeServer;
@@ -23,7 +24,7 @@ export async function connectClient(
   endpoints: readonly string[] = [getServerEndpoint(server)],
   options: ConnectOptions = {},
 ): Promise<RemoteClient> {
-  const client = await connect(endpoints, { timeoutMs: 5_000, ...options });
+  const client = await connect(endpoints, { ...LONG_TIMEOUT, ...options });
   closeLater(client);
   return client;
 }

@@ -9,7 +9,7 @@ useServer();
 
 describe('remote client: operations', () => {
   test('10,000 pipelined writes are each applied once, over one connection', async () => {
-    const kv = await connectClient([getServerEndpoint(server)], { timeoutMs: 30_000 });
+    const kv = await connectClient([getServerEndpoint(server)]);
     const startMs = performance.now();
     const revisions = await Promise.all(Array.from({ length: 10_000 }, (_, i) => kv.set(`k${i}`, `v${i}`)));
     const elapsedMs = performance.now() - startMs;
@@ -27,12 +27,11 @@ describe('remote client: finding a node', () => {
     ['after the handshake', NODE_HUNG_AFTER_HANDSHAKE],
   ])('soon leaves a node that hangs %s, despite a long timeout', async (_, node) => {
     const hungNode = await openServer(node);
-    const startMs = performance.now();
+    // A client that waited for even a small part of this timeout would outlast the test.
     const kv = await connectClient([getServerEndpoint(hungNode), getServerEndpoint(server)], {
-      timeoutMs: 120_000,
+      timeoutMs: 3_600_000,
     });
     await kv.set('a', '1');
-    expect(performance.now() - startMs).toBeLessThan(20_000);
     expect(service.writeCount).toBe(1);
   });
 });

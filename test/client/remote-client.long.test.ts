@@ -1,13 +1,15 @@
 /** Tests the remote client against real servers backed by an in-memory node, and against servers that misbehave. */
 import { connect as connectTo } from 'node:net';
+import { setTimeout as sleep, setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
-import { type ConnectOptions, type RemoteClient, connect } from '../../src/client/connect.ts';
+import { type RemoteClient, connect } from '../../src/client/connect.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { CommandSession } from '../../src/kv/command.ts';
 import { LIMITS, type Reply, type Request } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { decodeWriteOperation } from '../../src/net/request-kinds.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
+import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
 import { service, server, connectClient, STATUS, NODE_HUNG_AFTER_HANDSHAKE, useServer } from './connect-fixture.ts';
 import {
   type UnaryService,
@@ -19,9 +21,6 @@ import {
 } from './servers.ts';
 
 useServer();
-
-/** Options for requests that are meant to time out. The timeout also limits connecting, which must succeed on a busy machine. */
-const SHORT_TIMEOUT: ConnectOptions = { timeoutMs: 1_000 };
 
 /** The request that a client sends when it connects. */
 const HANDSHAKE: Request = { kind: 'status' };
@@ -227,9 +226,10 @@ describe('remote client: finding a node', () => {
   });
 
   test('connect() waits for a store that is not up yet', async () => {
+    const timeouts = new ClientTimeouts();
     const endpoint = await findUnusedEndpoint();
     const connecting = connect(endpoint);
-    await new Promise((resolve) => setTimeout(resolve, 150));
+    await timeouts.waitForTimer();
     const port = Number(endpoint.split(':')[1]);
     const lateServer = await NodeServer.listen({ host: '127.0.0.1', port, service, forward: false });
     closeLater(lateServer);
@@ -257,19 +257,24 @@ describe('remote client: finding a node', () => {
   });
 
   test("connect() falls back to a node that knows no leader, so that the node's status can be read", async () => {
+    const timeouts = new ClientTimeouts();
     const leaderless = new FakeService();
     leaderless.status = { ...STATUS, leader: undefined };
-    const kv = await connectClient([getServerEndpoint(await openServer(leaderless))], SHORT_TIMEOUT);
+    const connecting = connectClient([getServerEndpoint(await openServer(leaderless))]);
+    await timeouts.waitForTimer();
+    const kv = await timeouts.expire(connecting);
     expect(await kv.status()).toMatchObject({ leader: null });
   });
 
   test('connect() waits no longer than the request timeout', async () => {
-    const startMs = performance.now();
-    const failure = connect(await findUnusedEndpoint(), { timeoutMs: 300 });
+    const timeouts = new ClientTimeouts();
+    const failure = connect(await findUnusedEndpoint(), LONG_TIMEOUT);
+    await timeouts.waitForTimer();
+    timeouts.skip(LONG_TIMEOUT_MS / 2);
+    // The client is still trying.
+    await timeouts.waitForTimer();
+    timeouts.skip(LONG_TIMEOUT_MS / 2);
     await expect(failure).rejects.toMatchObject({ code: 'unavailable', cause: { code: 'ECONNREFUSED' } });
-    expect(performance.now() - startMs).toBeGreaterThan(150);
-    // A client that ignored the option would wait for its default timeout.
-    expect(performance.now() - startMs).toBeLessThan(9_000);
   });
 
   test('finds the current members when all initial endpoints are gone', async () => {
@@ -333,6 +338,7 @@ describe('remote client: finding a node', () => {
   });
 
   test('fails with `unavailable`, without a flood of retries, if two nodes redirect to each other', async () => {
+    const timeouts = new ClientTimeouts();
     let requestCount = 0;
     let endpointB = '';
     const redirectTo = (getLeader: () => string): UnaryService => ({
@@ -344,15 +350,20 @@ describe('remote client: finding a node', () => {
     const a = await openServer(redirectTo(() => endpointB));
     const b = await openServer(redirectTo(() => getServerEndpoint(a)));
     endpointB = getServerEndpoint(b);
-    const kv = await connectClient([getServerEndpoint(a), getServerEndpoint(b)], SHORT_TIMEOUT);
-    await expect(kv.set('a', '1')).rejects.toMatchObject({ code: 'unavailable' });
-    expect(requestCount).toBeLessThan(60);
+    const kv = await connectClient([getServerEndpoint(a), getServerEndpoint(b)]);
+    const startMs = performance.now();
+    const write = kv.set('a', '1');
+    await sleep(1000);
+    const requestsPerSecond = (1000 * requestCount) / (performance.now() - startMs);
+    await expect(timeouts.expire(write)).rejects.toMatchObject({ code: 'unavailable' });
+    expect(requestsPerSecond).toBeLessThan(60);
   });
 
   test('ignores a leader hint that is not a valid address', async () => {
+    const timeouts = new ClientTimeouts();
     const badServer = await openServer(createNodeWithFixedReply(createNotLeaderReply('; rm -rf')));
-    const kv = await connectClient([getServerEndpoint(badServer)], SHORT_TIMEOUT);
-    await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable' });
+    const kv = await connectClient([getServerEndpoint(badServer)]);
+    await expect(timeouts.expireAfterAttempts(2, kv.get('a'))).rejects.toMatchObject({ code: 'unavailable' });
   });
 
   const retryableCodes = ['overloaded', 'unavailable', 'storage_failed', 'closed'] as const;
@@ -391,19 +402,21 @@ describe('remote client: finding a node', () => {
 
 describe('remote client: no response', () => {
   test('a write that was sent fails with `unknown`, and a read with `unavailable`', async () => {
+    const timeouts = new ClientTimeouts();
     service.deliver = (send, request) => {
       if (request.kind === 'status' || isOpenSessionRequest(request)) send();
     };
-    const kv = await connectClient([getServerEndpoint(server)], SHORT_TIMEOUT);
-    await expect(kv.set('a', '1')).rejects.toMatchObject({ code: 'unknown' });
-    await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable' });
+    const kv = await connectClient([getServerEndpoint(server)]);
+    await expect(timeouts.expireAfterAttempts(2, kv.set('a', '1'))).rejects.toMatchObject({ code: 'unknown' });
+    await expect(timeouts.expireAfterAttempts(1, kv.get('a'))).rejects.toMatchObject({ code: 'unavailable' });
   });
 
   test('a write that was never sent fails with `unavailable`', async () => {
+    const timeouts = new ClientTimeouts();
     const first = await openServer(service);
-    const kv = await connectClient([getServerEndpoint(first)], SHORT_TIMEOUT);
+    const kv = await connectClient([getServerEndpoint(first)]);
     await first.close();
-    await expect(kv.set('a', '1')).rejects.toMatchObject({
+    await expect(timeouts.expireAfterAttempts(3, kv.set('a', '1'))).rejects.toMatchObject({
       code: 'unavailable',
       message: expect.stringContaining('ECONNREFUSED'),
     });
@@ -411,20 +424,26 @@ describe('remote client: no response', () => {
   });
 
   test('a write fails with `unavailable` instead of `unknown` if no session can be opened, because it was never sent', async () => {
+    const timeouts = new ClientTimeouts();
     const hungNode = await openServer(NODE_HUNG_AFTER_HANDSHAKE);
-    const kv = await connectClient([getServerEndpoint(hungNode)], SHORT_TIMEOUT);
-    await expect(kv.set('a', '1')).rejects.toMatchObject({ code: 'unavailable' });
+    const kv = await connectClient([getServerEndpoint(hungNode)]);
+    await expect(timeouts.expireAfterAttempts(1, kv.set('a', '1'))).rejects.toMatchObject({ code: 'unavailable' });
   });
 
   test('a write that starts while the session is being opened gets its full timeout', async () => {
-    let openSessionCount = 0;
+    const timeouts = new ClientTimeouts();
+    let canOpenSession = false;
     service.deliver = (send, request) => {
-      if (!isOpenSessionRequest(request) || ++openSessionCount > 1) send();
+      if (!isOpenSessionRequest(request) || canOpenSession) send();
     };
-    const kv = await connectClient([getServerEndpoint(server)], SHORT_TIMEOUT);
+    const kv = await connectClient([getServerEndpoint(server)]);
     const first = expect(kv.set('a', '1')).rejects.toMatchObject({ code: 'unavailable' });
-    await new Promise((resolve) => setTimeout(resolve, 500));
+    await expect.poll(() => service.requests.some(isOpenSessionRequest)).toBe(true);
+    timeouts.skip(0.6 * LONG_TIMEOUT_MS);
     const second = kv.set('b', '2');
+    await yieldToEventLoop();
+    timeouts.skip(0.6 * LONG_TIMEOUT_MS);
+    canOpenSession = true;
     await first;
     await second;
     expect([...service.data.keys()]).toEqual(['b']);
@@ -491,12 +510,13 @@ describe('remote client: close()', () => {
   });
 
   test('immediately fails a request that is waiting to be retried', async () => {
+    const timeouts = new ClientTimeouts();
     const failingNode = await openServer(
       createNodeWithFixedReply({ kind: 'error', code: 'unavailable', message: 'no' }),
     );
-    const kv = await connectClient([getServerEndpoint(failingNode)], { timeoutMs: 60_000 });
+    const kv = await connectClient([getServerEndpoint(failingNode)]);
     const pending = expect(kv.set('a', '1')).rejects.toMatchObject({ code: 'closed' });
-    await new Promise((resolve) => setTimeout(resolve, 30));
+    await timeouts.waitForAttempts(2);
     await kv.close();
     await pending;
   });

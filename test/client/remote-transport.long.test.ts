@@ -7,7 +7,7 @@ import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
-import { connectWithRetries } from '../support/connect.ts';
+import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
@@ -57,12 +57,13 @@ describe('a client of one cluster', () => {
     const [blue, green] = [createFakeNode('blue', { leader: undefined }), createFakeNode('green')];
     const endpoints = [getServerEndpoint(await openServer(blue)), getServerEndpoint(await openServer(green))];
     // The second node responds last.
-    let sendHeldResponse: (() => void) | undefined;
-    green.deliver = (send) => (sendHeldResponse = send);
-    blue.deliver = (send) => {
-      send();
-      setImmediate(() => sendHeldResponse?.());
-    };
+    const blueResponded = new Promise<void>((resolve) => {
+      blue.deliver = (send) => {
+        send();
+        setImmediate(resolve);
+      };
+    });
+    green.deliver = (send) => void blueResponded.then(send);
     await expect(connect(endpoints)).rejects.toMatchObject({
       code: 'other_cluster',
       message: `${endpoints.join(' and ')} belong to different clusters: list the endpoints of one cluster, or separate shards with +`,
@@ -70,32 +71,39 @@ describe('a client of one cluster', () => {
   });
 
   test('writes nothing to another cluster while its own cluster is down, and continues when its own cluster is back', async () => {
+    const timeouts = new ClientTimeouts();
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const [server, spareEndpoint] = [await openServer(blue), await findUnusedEndpoint()];
-    const kv = await connectWithRetries([getServerEndpoint(server), spareEndpoint], { timeoutMs: 1_000 });
+    const kv = await connect([getServerEndpoint(server), spareEndpoint], LONG_TIMEOUT);
     closeLater(kv);
     await kv.set('a', '1');
     await openServerAt(spareEndpoint, green);
     await server.close();
     const message = `No answer in time: ${getServerEndpoint(server)} and ${spareEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
-    await expect(kv.set('a', '2')).rejects.toMatchObject({ code: 'unavailable', message });
-    await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable', message });
+    await expect(timeouts.expireAfterAttempts(4, kv.set('a', '2'))).rejects.toMatchObject({
+      code: 'unavailable',
+      message,
+    });
+    await expect(timeouts.expireAfterAttempts(4, kv.get('a'))).rejects.toMatchObject({ code: 'unavailable', message });
     await openServerAt(getServerEndpoint(server), blue);
     await kv.set('a', '3');
     expect([blue.writeCount, green.requests]).toEqual([2, []]);
   });
 
   test('detects that its endpoint now belongs to another cluster, and opens no watch there', async () => {
+    const timeouts = new ClientTimeouts();
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
-    const kv = await connectWithRetries(getServerEndpoint(server), { timeoutMs: 1_000 });
+    const kv = await connect(getServerEndpoint(server), LONG_TIMEOUT);
     closeLater(kv);
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();
     await expect.poll(() => blue.openWatchCount).toBe(1);
     await server.close();
     await openServerAt(getServerEndpoint(server), green);
-    await expect(kv.set('a', '2')).rejects.toThrow(`${getServerEndpoint(server)} belongs to another cluster now`);
+    await expect(timeouts.expireAfterAttempts(4, kv.set('a', '2'))).rejects.toThrow(
+      `${getServerEndpoint(server)} belongs to another cluster now`,
+    );
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;

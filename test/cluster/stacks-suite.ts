@@ -1,7 +1,8 @@
 /** Tests that the stack trace of every client error includes the application function that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
-import { connectWithRetries } from '../support/connect.ts';
+import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
+import { until } from './support.ts';
 
 type Call = (client: ClusterClient) => Promise<unknown>;
 
@@ -46,23 +47,29 @@ export function describeStacks(
       );
       const endpoint = clusters.map((cluster) => cluster.node(1).client).join('+');
       const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
-      // Wait until the clusters are ready, using a temporary client with the long default timeout.
-      await (await connect(endpoint)).close();
       client = isOpenedByConnect
-        ? await connectWithRetries(endpoint, { timeoutMs: 1000 })
-        : sharded(await Promise.all(endpoint.split('+').map((each) => connectWithRetries(each, { timeoutMs: 1000 }))));
+        ? await connect(endpoint, LONG_TIMEOUT)
+        : sharded(await Promise.all(endpoint.split('+').map((each) => connect(each, LONG_TIMEOUT))));
       await stop();
     });
 
     afterAll(() => client.close());
 
     test('includes the caller in the stack trace of each method’s error when the cluster is down', async () => {
-      const stacks = await Promise.all(
+      const timeouts = new ClientTimeouts();
+      let hasEnded = false;
+      const calls = Promise.all(
         Object.entries(CALLS).map(async ([name, run]) => {
           const error = await run(client).catch((thrown: unknown) => thrown);
           return { name, stack: error instanceof Error ? (error.stack ?? '') : 'no error' };
         }),
-      );
+      ).finally(() => (hasEnded = true));
+      await until('all calls have timed out', () => {
+        timeouts.skip(LONG_TIMEOUT_MS);
+        return hasEnded;
+      });
+
+      const stacks = await calls;
       expect(stacks.filter(({ stack }) => !stack.includes('awaitingCaller'))).toEqual([]);
     });
   });

@@ -18,7 +18,7 @@ afterEach(closeAll);
 type Client = Awaited<ReturnType<typeof connect>>;
 
 async function connectClient(etcd: FakeEtcd, options: Parameters<typeof connect>[1] = {}): Promise<Client> {
-  const client = await connect(etcd.endpoint, { timeoutMs: 2000, ...options });
+  const client = await connect(etcd.endpoint, { timeoutMs: 600_000, ...options });
   closeLater(client);
   return client;
 }

@@ -1,0 +1,80 @@
+/** Lets a test decide when the requests of real clients time out, so that no timeout races with the steps before it. */
+import { expect, onTestFinished, vi } from 'vitest';
+import { SYSTEM_CLOCK } from '../../src/client/clock.ts';
+import { PortTransport } from '../../src/client/port-transport.ts';
+import { RemoteTransport } from '../../src/client/remote-transport.ts';
+
+/** This timeout outlasts every test, so it expires only when the test skips time. */
+export const LONG_TIMEOUT_MS = 600_000;
+export const LONG_TIMEOUT = { timeoutMs: LONG_TIMEOUT_MS };
+export const LONG_TIMEOUT_ARGS = ['--timeout', String(LONG_TIMEOUT_MS)];
+
+/** A client would take a much larger step for a stall of its process, and extend its deadlines. */
+const STEP_MS = 100;
+
+/** Controls the clock of all clients in this thread until the test ends. It does not suit concurrent tests. */
+export class ClientTimeouts {
+  readonly #timers = new Set<{ readonly intervalMs: number; readonly run: () => void; skippedMs: number }>();
+  readonly #sendSpies = [vi.spyOn(PortTransport.prototype, 'send'), vi.spyOn(RemoteTransport.prototype, 'send')];
+  #skippedMs = 0;
+
+  constructor() {
+    const realClock = { ...SYSTEM_CLOCK };
+    SYSTEM_CLOCK.nowMs = () => realClock.nowMs() + this.#skippedMs;
+    SYSTEM_CLOCK.runEvery = (intervalMs, run, keepsProcessAlive) => {
+      const timer = { intervalMs, run, skippedMs: 0 };
+      const stop = realClock.runEvery(intervalMs, run, keepsProcessAlive);
+      this.#timers.add(timer);
+      return () => {
+        this.#timers.delete(timer);
+        stop();
+      };
+    };
+
+    onTestFinished(() => {
+      Object.assign(SYSTEM_CLOCK, realClock);
+      for (const spy of this.#sendSpies) spy.mockRestore();
+    });
+  }
+
+  /** Moves the clock forward, and fires the timers on the way. */
+  skip(ms: number): void {
+    for (let leftMs = ms; leftMs > 0; leftMs -= STEP_MS) {
+      this.#skippedMs += STEP_MS;
+      for (const timer of this.#timers) {
+        timer.skippedMs += STEP_MS;
+        if (timer.skippedMs < timer.intervalMs) continue;
+        timer.skippedMs = 0;
+        timer.run();
+      }
+    }
+  }
+
+  /** Waits until a client has set a timer. While it connects, it does so only after an attempt has failed. */
+  async waitForTimer(): Promise<void> {
+    await expect.poll(() => this.#timers.size).toBeGreaterThan(0);
+  }
+
+  /** Waits until the clients have made `count` further attempts. A retry shows that the attempt before it has failed. */
+  async waitForAttempts(count: number): Promise<void> {
+    const expectedCount = this.#countAttempts() + count;
+    await expect.poll(() => this.#countAttempts()).toBeGreaterThanOrEqual(expectedCount);
+  }
+
+  /** Lets a call that has just begun time out after `count` attempts, and returns its outcome. */
+  async expireAfterAttempts<T>(count: number, call: Promise<T>): Promise<T> {
+    await Promise.race([call, this.waitForAttempts(count)]);
+    return this.expire(call);
+  }
+
+  /** Lets a call time out now, and returns its outcome. */
+  expire<T>(call: Promise<T>): Promise<T> {
+    // The surplus covers the time by which real stalls have extended the deadline.
+    this.skip(1.1 * LONG_TIMEOUT_MS);
+    return call;
+  }
+
+  #countAttempts(): number {
+    return this.#sendSpies.flatMap((spy) => spy.mock.calls.flatMap(([attempts]) => attempts)).length;
+  }
+}
