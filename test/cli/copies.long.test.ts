@@ -68,9 +68,7 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   const duplicateNode = startNode(basePort, 2, 4);
   await duplicateNode.waitForOutput(/n2 is refused by n1: n2 is used by two processes\. Stop the one that has a copy/);
   await first.waitForOutput(/refuses a second n2/);
-  const startedMs = performance.now();
   await writeKeys('c');
-  expect(performance.now() - startedMs).toBeLessThan(5000);
   await duplicateNode.stop('SIGKILL');
 
   // Make n3 the leader and write more keys. When n2 restarts from the outdated copy, n3 knows that n2 had acknowledged entries

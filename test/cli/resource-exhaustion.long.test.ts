@@ -124,7 +124,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       fillDisk(join(directory, 'other'));
       await server.waitForOutput(/(refuses writes|cannot write), the disk is full/);
       // Wait until every node has checked its free space and reported it.
-      await new Promise((resolve) => setTimeout(resolve, 1000));
+      for (const client of clients) await expect.poll(() => client.send('Status')).toContain('"storage":"full"');
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
           // test/node/resource-exhaustion.long.test.ts checks in virtual time that the rejection comes at once.
@@ -163,7 +163,8 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
       const client = new JsonLinesClient(port);
       await writeAllKeys(client);
       const idleClients = Array.from({ length: 300 }, () => new JsonLinesClient(port));
-      await new Promise((resolve) => setTimeout(resolve, 1000));
+      // A process without a free descriptor closes the connections that it cannot accept.
+      await expect.poll(() => idleClients.some(({ socket }) => socket.destroyed)).toBe(true);
       const compactResponse = client.send('Compact');
       await waitForMessage(server, /gives up a snapshot and tries again later: .*EMFILE/);
       for (const { socket } of idleClients) socket.destroy();

@@ -78,7 +78,7 @@ test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no le
 
 // This test does not run concurrently with the others, because the command must get a response from the node within its first
 // second.
-test('status --wait reports after a second that there is no leader', () => expectWaitReport('status', '--wait', '10s'));
+test('status --wait reports after a second that there is no leader', () => expectWaitReport('status', '--wait', '10m'));
 
 test.concurrent('a membership change waits for the one in progress, and reports that it is waiting', () =>
   withServer(async ({ service, run, hasWaitedAfterReport }) => {

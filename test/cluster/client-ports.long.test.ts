@@ -4,15 +4,18 @@ import { connect } from '../../src/client/connect.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { DEADLINE_MS, sleep, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
+import { DEADLINE_MS, getStatus, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
 
 test('a client switches to another member after the node that it connected to is replaced', async () => {
   const cluster = await startCluster({ clientPorts: true });
+  // The client fetches the member list when it connects.
+  await until(
+    'node 1 knows the client addresses of all members',
+    () => getStatus(cluster, 1)?.members.filter(({ client }) => client !== '').length === 3,
+  );
   const client = await connect(cluster.node(1).client);
   onTestFinished(() => client.close());
   await client.set('a', '1');
-  // Wait until the client has fetched the member list, which it does after 500 ms.
-  await sleep(700);
   await cluster.replaceNode(1);
   expect(await client.getText('a')).toBe('1');
 });
@@ -88,9 +91,9 @@ describe('startStandaloneNode()', () => {
     const leader = Number(data.raft.leader);
     await at(nodes, leader - 1).stop();
     // The leader transferred leadership before it stopped, so no other node had to wait for an election timeout.
-    expect(messages).toContainEqual(
-      expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`),
-    );
+    await expect
+      .poll(() => messages)
+      .toContainEqual(expect.stringContaining(`candidate in term ${data.raft.term + 1}: n${leader} hands over`));
     await client.set('without', 'one');
     await start(leader);
     const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });

@@ -10,7 +10,6 @@ import {
   startCluster,
   until,
   sharedCluster,
-  sleep,
 } from './support.ts';
 
 describe('ClusterNode.crash()', () => {
@@ -58,8 +57,7 @@ describe('ClusterNode.crash()', () => {
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', concurrency: 4 });
     for (let round = 0; round < 2; round++) {
-      await writers.waitForAcknowledgement();
-      await sleep(50);
+      for (let i = 0; i < 20; i++) await writers.waitForAcknowledgement();
       await Promise.all(cluster.nodes.map((node) => node.crash()));
       await Promise.all(cluster.nodes.map((node) => node.restart()));
       expect(await checkLedger(client, ledger)).toEqual([]);

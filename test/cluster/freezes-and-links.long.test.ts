@@ -6,12 +6,11 @@ import { LinkFaultTable } from '../../src/net/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
 import {
-  getTwoFollowerIds,
   getStatus,
   catchErrorCode,
   awaitConvergence,
   sharedCluster,
-  sleep,
+  startWithImpatientFollower,
   until,
 } from './support.ts';
 
@@ -74,16 +73,17 @@ describe('Cluster.partition()', () => {
 
 describe('Cluster.link()', () => {
   test('a blocked link from the leader to a follower causes no election, and the follower catches up after heal()', async () => {
-    const cluster = await getCluster();
+    const { cluster, id } = await startWithImpatientFollower();
     const client = cluster.client();
     const before = cluster.view();
-    const [followerId] = getTwoFollowerIds(cluster);
-    cluster.link(before.leader, followerId, { blocked: true });
-    await sleep(900);
+    cluster.link(before.leader, id, { blocked: true });
+    await until('the follower asks for pre-votes', () => getStatus(cluster, id)?.raft.role === 'preCandidate');
     for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
     expect(cluster.view().term).toBe(before.term);
     expect(cluster.view().leader).toBe(before.leader);
     cluster.heal();
+    // This write shows the leader at once what the follower lacks.
+    await client.set('b', '1');
     await awaitConvergence(cluster);
     expect(cluster.view().term).toBe(before.term);
   });

@@ -1,6 +1,7 @@
 /** Tests edge cases of starting and stopping a cluster. */
 import { cpSync, readdirSync, writeFileSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, test, onTestFinished } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { readBootIds } from '../../src/node/boot-ids.ts';
@@ -19,6 +20,7 @@ import {
   catchErrorCode,
   collectEvents,
 } from './support.ts';
+import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
 
 const getCluster = sharedCluster();
 
@@ -62,7 +64,7 @@ describe('Cluster.start() and stop()', () => {
       await (await cluster.leader()).restart();
       await cluster.client().set('a', '1');
       await cluster.stop();
-      setTimeout(() => console.log([...thrown].toSorted().join()), 10);
+      process.once('beforeExit', () => console.log([...thrown].toSorted().join()));
     `);
     expect(out.trim()).toBe('event listener,view listener');
   });
@@ -288,14 +290,17 @@ test('damaged data that no peer can restore is reported with advice on how to re
 
 describe('no call stays pending forever', () => {
   test('client requests are rejected when they time out', async () => {
+    const timeouts = new ClientTimeouts();
     const cluster = await getCluster();
-    const client = cluster.client({ timeoutMs: 1_500 });
+    const client = cluster.client(LONG_TIMEOUT);
     await client.set('a', '1');
     for (const node of cluster.nodes) node.freeze();
-    const startedMs = performance.now();
-    const codes = await Promise.all([client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request)));
-    expect(codes).toEqual(['unknown', 'unavailable']);
-    expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
+    const codes = [client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request));
+    await timeouts.waitForAttempts(2);
+    timeouts.skip(0.9 * LONG_TIMEOUT_MS);
+    expect(await Promise.race([...codes, yieldToEventLoop('pending')])).toBe('pending');
+    timeouts.skip(0.2 * LONG_TIMEOUT_MS);
+    expect(await Promise.all(codes)).toEqual(['unknown', 'unavailable']);
     for (const node of cluster.nodes) node.thaw();
     await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });

@@ -2,13 +2,14 @@
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
+import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { listTransports } from '../support/transports.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
-import { catchErrorCode, sendLine, sleep } from './support.ts';
+import { catchErrorCode, sendLine, until } from './support.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };
@@ -102,7 +103,8 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open
     await holdLock(holder, 'given up');
     const controller = new AbortController();
     const waiting = client.lock('given up', () => 'mine', { signal: controller.signal });
-    await sleep(50);
+    const queuePrefix = LOCK_QUEUE_PREFIX + JSON.stringify('given up');
+    await until('the waiter is in the queue', async () => (await holder.scan(queuePrefix)).length === 1);
     controller.abort(new Error('no longer needed'));
     await expect(waiting).rejects.toThrow('no longer needed');
     await expect(client.lock('given up', () => 'mine', { signal: controller.signal })).rejects.toThrow('no longer');

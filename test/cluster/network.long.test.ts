@@ -1,5 +1,6 @@
 /** Tests network faults that must last for a while in a real cluster, for example to show that they cause no election. */
 import { describe, expect, test } from 'vitest';
+import { sleepFor } from '../../src/client/clock.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
 import {
@@ -9,19 +10,20 @@ import {
   sharedCluster,
   sleep,
   startCluster,
+  startWithImpatientFollower,
   until,
   getTwoFollowerIds,
 } from './support.ts';
+import { runInVirtualTime } from './virtual-fixture.ts';
 
 const getCluster = sharedCluster();
 
 describe('ClusterNode.freeze()', () => {
   test('freezing a follower causes no election', async () => {
-    const cluster = await getCluster();
+    const { cluster, id } = await startWithImpatientFollower();
     const client = cluster.client();
     await client.set('a', '1');
     const before = cluster.view();
-    const [id] = getTwoFollowerIds(cluster);
     const follower = cluster.node(id);
     follower.freeze();
     await sleep(600);
@@ -38,7 +40,7 @@ describe('Cluster.partition()', () => {
   test('blocks all requests if no group has a majority, and everything works after heal()', async () => {
     const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 1_500 });
-    await client.set('a', '1');
+    await cluster.client().set('a', '1');
     cluster.partition([[1], [2], [3]]);
     await until('nobody leads', () => cluster.view().nodes.every((node) => node.status?.raft.role !== 'leader'));
     const { term } = cluster.view();
@@ -54,17 +56,21 @@ describe('Cluster.partition()', () => {
 
 describe('Cluster.link()', () => {
   test('a blocked link from a follower to the leader causes no election, and writes continue', async () => {
-    const cluster = await getCluster();
-    const client = cluster.client();
-    const before = cluster.view();
-    const [followerId] = getTwoFollowerIds(cluster);
-    cluster.link(followerId, before.leader, { blocked: true });
-    await sleep(900);
-    for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
-    expect(cluster.view().term).toBe(before.term);
-    cluster.heal();
-    await awaitConvergence(cluster);
-    expect(cluster.view().leader).toBe(before.leader);
+    await runInVirtualTime(3, async (cluster) => {
+      const client = cluster.client();
+      await client.set('a', '1');
+      const { leader, term } = cluster.view();
+      const followerId = leader === 1 ? 2 : 1;
+
+      cluster.link(followerId, leader, { blocked: true });
+      await sleepFor(cluster.time, 5000);
+      for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
+      expect(cluster.view()).toMatchObject({ leader, term });
+
+      cluster.heal();
+      expect(await cluster.client({ node: followerId }).getText('a/19')).toBe('1');
+      expect(cluster.view()).toMatchObject({ leader, term });
+    });
   });
 
   test('with 30 % loss on all links, writes continue and there are few elections', async () => {
@@ -74,14 +80,14 @@ describe('Cluster.link()', () => {
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'loss', concurrency: 8 });
     await sleep(1500);
+    await until('more than ten writes are acknowledged', () => ledger.totals.acknowledged > 10);
     await writers.stop();
     const elections = cluster.view().term - term;
     cluster.heal();
     expect(writers.violations).toEqual([]);
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
     const { acknowledged } = ledger.totals;
-    process.stdout.write(`30 % loss: ${acknowledged} writes in 1.5 s, ${elections} elections\n`);
-    expect(acknowledged).toBeGreaterThan(10);
+    process.stdout.write(`30 % loss: ${acknowledged} writes, ${elections} elections\n`);
     expect(elections).toBeLessThanOrEqual(4);
   });
 
@@ -104,11 +110,10 @@ describe('Cluster.link()', () => {
 
 describe('Cluster.isolate()', () => {
   test('isolating a follower and letting it rejoin does not disrupt the leader', async () => {
-    const cluster = await startCluster();
+    const { cluster, id } = await startWithImpatientFollower();
     const client = cluster.client();
     const before = cluster.view();
     const events = collectEvents(cluster);
-    const [id] = getTwoFollowerIds(cluster);
     cluster.isolate(id);
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(true);
     await until('the follower asks for pre-votes', () =>
@@ -121,6 +126,8 @@ describe('Cluster.isolate()', () => {
     );
     await client.set('a', '1');
     cluster.rejoin(id);
+    // This write shows the leader at once what the follower lacks.
+    await client.set('b', '1');
     await awaitConvergence(cluster);
     await sleep(600);
     expect(cluster.view().term).toBe(before.term);

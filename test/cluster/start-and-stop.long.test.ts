@@ -4,15 +4,16 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
+import { ClientTimeouts } from '../support/client-timeouts.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
   catchErrorCode,
   collectEvents,
   runProgram,
   sharedCluster,
-  sleep,
   startCluster,
   temporaryDirectory,
+  until,
 } from './support.ts';
 
 const getCluster = sharedCluster();
@@ -98,6 +99,7 @@ describe('Cluster.start() rejects', () => {
 
 describe('no call stays pending forever', () => {
   test('client requests are rejected when the cluster stops', async () => {
+    const timeouts = new ClientTimeouts();
     const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('a', '1');
@@ -105,7 +107,7 @@ describe('no call stays pending forever', () => {
     const writes = [client.set('a', '2'), client.delete('a'), client.cas('a', '1', '3')];
     const others = [client.get('a'), client.scan(''), cluster.client().set('waits for its session', '1')];
     const codes = Promise.all([...writes, ...others].map((request) => catchErrorCode(request)));
-    await sleep(50);
+    await timeouts.waitForAttempts(writes.length + others.length);
     await cluster.stop();
     expect(await codes).toEqual(['unknown', 'unknown', 'unknown', 'closed', 'closed', 'closed']);
     expect(await catchErrorCode(client.get('a'))).toBe('closed');
@@ -115,22 +117,28 @@ describe('no call stays pending forever', () => {
 describe('Cluster.onView()', () => {
   test('calls back about ten times a second, with a fresh status of every node', async () => {
     const cluster = await getCluster();
-    await sleep(200);
-    const viewTimesMs: number[] = [];
-    const statuses = new Set<unknown>();
+    const startMs = performance.now();
+    let viewCount = 0;
+    const statuses = cluster.nodes.map(() => new Set<unknown>());
     const unsubscribe = cluster.onView((view) => {
-      viewTimesMs.push(view.atMs);
-      for (const node of view.nodes) statuses.add(node.status);
+      viewCount += 1;
+      for (const [i, node] of view.nodes.entries()) statuses[i]?.add(node.status);
     });
-    await sleep(1000);
+    // A busy machine delays this timer as much as that of the cluster.
+    let tickCount = 0;
+    const timer = setInterval(() => (tickCount += 1), 100);
+    onTestFinished(() => clearInterval(timer));
+
+    await until('the timer has fired ten times', () => tickCount >= 10);
+    expect(viewCount).toBeGreaterThanOrEqual(8);
+    await until('every node has reported four times', () => statuses.every(({ size }) => size >= 4));
+    const elapsedSeconds = (performance.now() - startMs) / 1000;
+    expect(viewCount / elapsedSeconds).toBeLessThanOrEqual(20);
+    for (const { size } of statuses) expect(size / elapsedSeconds).toBeLessThanOrEqual(14);
+
     unsubscribe();
-    const count = viewTimesMs.length;
-    await sleep(250);
-    expect(viewTimesMs).toHaveLength(count);
-    process.stdout.write(`${count} views and ${statuses.size} statuses of three nodes in a second\n`);
-    expect(count).toBeGreaterThanOrEqual(4);
-    expect(count).toBeLessThanOrEqual(20);
-    expect(statuses.size).toBeGreaterThanOrEqual(10);
-    expect(statuses.size).toBeLessThanOrEqual(40);
+    const finalCount = viewCount;
+    await new Promise((resolve) => onTestFinished(cluster.onView(resolve)));
+    expect(viewCount).toBe(finalCount);
   });
 });

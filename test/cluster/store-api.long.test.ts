@@ -1,10 +1,12 @@
 /** Tests transactions, locks, watches and expiring keys against a real store. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Cluster, connect } from '../../src/index.ts';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { sleepFor } from '../../src/client/clock.ts';
+import { Dispatcher } from '../../src/client/dispatcher.ts';
+import { Cluster, type ClusterClient, connect } from '../../src/index.ts';
 import { listTransports } from '../support/transports.ts';
 import { describeExpiry, describeIncrement } from './transactions-suite.ts';
 import { createStoreClient } from './support.ts';
+import { runInVirtualTime } from './virtual-fixture.ts';
 
 let cluster: Cluster;
 
@@ -175,12 +177,8 @@ describe('transaction()', () => {
 
   test('rejects a write that is made after the transaction function has returned, because the write would be lost', async () => {
     const client = cluster.client();
-    let lateCall: Promise<void> | undefined;
-    await client.transaction((tx) => {
-      lateCall = sleep(50).then(() => tx.set('late', '1'));
-      lateCall.catch(() => undefined);
-    });
-    await expect(lateCall).rejects.toThrow('its function must await all its calls');
+    const { lateWrite } = await client.transaction((tx) => ({ lateWrite: async () => tx.set('late', '1') }));
+    await expect(lateWrite()).rejects.toThrow('its function must await all its calls');
   });
 
   test('is rejected if it has too many operations', async () => {
@@ -192,14 +190,23 @@ describe('transaction()', () => {
   });
 });
 
+/** Resolves once the lock is held, with a function that releases it. */
+function acquireLock(client: ClusterClient, name: string): Promise<() => void> {
+  return new Promise((resolve, reject) => {
+    client.lock(name, () => new Promise<void>((release) => resolve(release))).catch(reject);
+  });
+}
+
 describe('lock()', () => {
   test('admits one holder at a time, each with a higher token', async () => {
+    const writer = cluster.client();
     const tokens: number[] = [];
     let holderCount = 0;
     const work = async (_signal: AbortSignal, token: number): Promise<void> => {
       holderCount += 1;
       expect(holderCount).toBe(1);
-      await sleep(5);
+      // During this write, the other contenders would have their turn.
+      await writer.set('report', String(token));
       tokens.push(token);
       holderCount -= 1;
     };
@@ -209,20 +216,24 @@ describe('lock()', () => {
   });
 
   test('causes no writes while waiting, and is acquired as soon as it is free', async () => {
-    const client = cluster.client();
-    const resolvers: (() => void)[] = [];
-    const holding = client.lock('long', () => new Promise<void>((resolve) => void resolvers.push(resolve)));
-    await sleep(50);
-    const next = client.lock('long', () => performance.now());
-    await sleep(50);
-    const firstWrite = await client.write('index', '1');
-    await sleep(300);
-    // The leader may have appended one entry that checkpoints lease time.
-    expect((await client.write('index', '2')).index).toBeLessThanOrEqual(firstWrite.index + 2);
-    const freedMs = performance.now();
-    for (const resolve of resolvers) resolve();
-    await holding;
-    expect((await next) - freedMs).toBeLessThan(2000);
+    await runInVirtualTime(1, async (virtualCluster) => {
+      const { time } = virtualCluster;
+      const client = virtualCluster.client();
+      const release = await acquireLock(client, 'long');
+      const writeSpy = vi.spyOn(Dispatcher.prototype, 'write');
+      onTestFinished(() => writeSpy.mockRestore());
+      const next = client.lock('long', () => time.nowMs());
+      await sleepFor(time, 200);
+
+      // The waiter has tried the lock, and has joined its queue.
+      expect(writeSpy).toHaveBeenCalledTimes(2);
+      await sleepFor(time, 500);
+      expect(writeSpy).toHaveBeenCalledTimes(2);
+
+      const freedMs = time.nowMs();
+      release();
+      expect((await next) - freedMs).toBeLessThan(200);
+    });
   });
 
   test('is released when its callback fails', async () => {
@@ -235,12 +246,13 @@ describe('lock()', () => {
 
 describe('lock() on a key that is taken', () => {
   test('keeps waiting for longer than the request timeout of its client', async () => {
-    const holder = cluster.client();
-    const client = cluster.client({ timeoutMs: 100 });
-    const holding = holder.lock('busy', () => sleep(400));
-    await sleep(50);
-    expect(await client.lock('busy', () => 'mine')).toBe('mine');
-    await holding;
+    await runInVirtualTime(1, async (virtualCluster) => {
+      const release = await acquireLock(virtualCluster.client(), 'busy');
+      const waiting = virtualCluster.client({ timeoutMs: 100 }).lock('busy', () => 'mine');
+      expect(await Promise.race([waiting, sleepFor(virtualCluster.time, 400)])).toBeUndefined();
+      release();
+      expect(await waiting).toBe('mine');
+    });
   });
 
   test('is rejected if the key holds an ordinary value instead of a lock, because it would never be released', async () => {
@@ -303,7 +315,8 @@ describe('watch()', () => {
     const watching = (async () => {
       for await (const change of client.watch('never/')) throw new Error(String(change.revision));
     })();
-    await sleep(50);
+    // The node has opened the watch when it answers a later write of the same client.
+    await client.set('other', '0');
     await client.close();
     await watching;
   });

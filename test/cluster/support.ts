@@ -166,3 +166,15 @@ export function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
   if (a === undefined || b === undefined) throw new Error('Two followers were expected');
   return [a, b];
 }
+
+/**
+ * Starts a cluster in which one follower has the usual election timeout, thanks to its fast clock. The other nodes wait ten
+ * times as long, so that a busy machine does not make them elect a new leader.
+ */
+export async function startWithImpatientFollower(): Promise<{ readonly cluster: Cluster; readonly id: number }> {
+  const cluster = await startCluster({ electionMs: 2500 });
+  await awaitConvergence(cluster);
+  const [id] = getTwoFollowerIds(cluster);
+  cluster.node(id).setClock('fast');
+  return { cluster, id };
+}

@@ -1,23 +1,37 @@
 /** Tests of expiring keys and counters that a client must pass over every transport. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
+import type { ClusterClient } from '../../src/client/api.ts';
+import { StoreClient } from '../../src/client/store-client.ts';
+import { createRangeQuery } from '../../src/kv/operation.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import type { NamedTransport } from '../support/transports.ts';
+
+/** Returns the id of the lease with which a key will expire. Throws if there is none. */
+async function readLease(client: ClusterClient, key: string): Promise<bigint> {
+  if (!(client instanceof StoreClient)) throw new Error('The client is not a StoreClient');
+  const result = await client.query(createRangeQuery(createSingleKeyRange(key)));
+  const lease = result.kind === 'range' ? result.keyValues[0]?.lease : undefined;
+  if (lease === undefined || lease === 0n) throw new Error(`The key ${key} has no lease`);
+  return lease;
+}
 
 /** Tests keys with a time to live over each transport. */
 export function describeExpiry(transports: readonly NamedTransport[]): void {
   describe.each(transports)('set() with ttlMs, over %s', (_transport, open) => {
     test('expires a key after its time to live and not before, unless it is set again', async () => {
       const client = await open();
-      const beginMs = performance.now();
-      const firstRevision = await client.set('brief', '1', { ttlMs: 400 });
-      await client.set('renewed', '1', { ttlMs: 400 });
+      const firstRevision = await client.set('renewed', '1', { ttlMs: 400 });
       await client.set('kept', '1', { ttlMs: 400 });
       expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(firstRevision);
       await client.set('kept', '2');
+
+      // This key is set last, so the first time to live of the others has passed when it expires.
+      const beginMs = performance.now();
+      await client.set('brief', '1', { ttlMs: 400 });
       while ((await client.get('brief')) !== undefined) await sleep(5);
       expect(performance.now() - beginMs).toBeGreaterThan(400);
-      await sleep(100);
       expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
       await client.close();
     });
@@ -26,8 +40,11 @@ export function describeExpiry(transports: readonly NamedTransport[]): void {
       const client = await open();
       expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
       expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
-      expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 1000 })).toBe(true);
+      expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 600_000 })).toBe(true);
+      const lease = await readLease(client, 'swapped');
       expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
+      expect(await readLease(client, 'swapped')).toBe(lease);
+      expect(await client.cas('swapped', '3', '4', { ttlMs: 100 })).toBe(true);
       while ((await client.get('swapped')) !== undefined) await sleep(5);
       await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
       await client.close();
@@ -83,9 +100,10 @@ export function describeIncrement(transports: readonly NamedTransport[]): void {
 
     test('keeps the key’s time to live', async () => {
       const client = await open();
-      await client.set('window', '1', { ttlMs: 300 });
+      await client.set('window', '1', { ttlMs: 600_000 });
+      const lease = await readLease(client, 'window');
       expect(await client.increment('window')).toBe(2);
-      while ((await client.get('window')) !== undefined) await sleep(5);
+      expect(await readLease(client, 'window')).toBe(lease);
       await client.close();
     });
 

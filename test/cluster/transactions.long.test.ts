@@ -76,7 +76,8 @@ describe('watch()', () => {
         if (value === undefined) return;
       }
     })();
-    await sleep(50);
+    // The node has opened the watch when it answers a later write of the same client.
+    await client.set('other', '0');
     const writer = cluster.client();
     for (let i = 0; i < 20; i++) {
       if (i === 10) await cluster.node(1).crash();

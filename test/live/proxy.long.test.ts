@@ -149,6 +149,7 @@ test('LinkProxy silently drops data in the state `dropping`, and resets old and 
   link.setState({ kind: 'dropping' });
   oldCaller.write('during');
   const newCaller = await dial();
+  await waitUntil(() => link.connectionCount === 2);
   newCaller.write('dropped');
   // The peer closes its socket, and the caller is not notified.
   peer.connections[0]?.socket.destroy();

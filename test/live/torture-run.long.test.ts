@@ -61,10 +61,12 @@ class FakeStore implements TortureTarget {
     this.#faultCounter.add('kills');
     if (this.#flaw === 'exits unexpectedly') this.unexpectedExits.push('node 1 exited unexpectedly');
     if (this.#flaw === 'serves stale reads') this.#staleData = new Map(this.#data);
-    if (this.#flaw !== 'loses writes') return 'nothing';
+
+    // A fault lasts for a number of writes, so that a slow machine has as much to check as a fast one.
     const dataBeforeFault = new Map(this.#data);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    this.#data = dataBeforeFault;
+    const finalWriteCount = this.#writeCount + 100;
+    await expect.poll(() => this.#writeCount).toBeGreaterThanOrEqual(finalWriteCount);
+    if (this.#flaw === 'loses writes') this.#data = dataBeforeFault;
     return 'nothing';
   }
 
@@ -153,7 +155,7 @@ async function runTorture(flaw: Flaw, historyPath: string = ''): Promise<{ resul
   const logLines: string[] = [];
   const baseOptions = { mode: 'process-per-node', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
   const listener = { log: (line: string) => void logLines.push(line), showStatus: () => undefined };
-  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, historyPath };
+  const options = { ...baseOptions, seconds: 600, cycles: flaw === 'none' ? 3 : 30, seed: 1, historyPath };
   const result = await torture(options, listener, undefined, () => new FakeStore(flaw));
   for (const path of result.keptPaths) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return { result, output: logLines.join('\n') };
