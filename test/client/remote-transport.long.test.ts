@@ -80,11 +80,11 @@ describe('a client of one cluster', () => {
     await openServerAt(spareEndpoint, green);
     await server.close();
     const message = `No answer in time: ${getServerEndpoint(server)} and ${spareEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
-    await expect(timeouts.expireAfterAttempts(4, kv.set('a', '2'))).rejects.toMatchObject({
+    await expect(timeouts.expireAfterFailures(4, kv.set('a', '2'))).rejects.toMatchObject({
       code: 'unavailable',
       message,
     });
-    await expect(timeouts.expireAfterAttempts(4, kv.get('a'))).rejects.toMatchObject({ code: 'unavailable', message });
+    await expect(timeouts.expireAfterFailures(4, kv.get('a'))).rejects.toMatchObject({ code: 'unavailable', message });
     await openServerAt(getServerEndpoint(server), blue);
     await kv.set('a', '3');
     expect([blue.writeCount, green.requests]).toEqual([2, []]);
@@ -101,7 +101,7 @@ describe('a client of one cluster', () => {
     await expect.poll(() => blue.openWatchCount).toBe(1);
     await server.close();
     await openServerAt(getServerEndpoint(server), green);
-    await expect(timeouts.expireAfterAttempts(4, kv.set('a', '2'))).rejects.toThrow(
+    await expect(timeouts.expireAfterFailures(4, kv.set('a', '2'))).rejects.toThrow(
       `${getServerEndpoint(server)} belongs to another cluster now`,
     );
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);

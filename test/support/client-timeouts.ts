@@ -1,6 +1,7 @@
 /** Lets a test decide when the requests of real clients time out, so that no timeout races with the steps before it. */
 import { expect, onTestFinished, vi } from 'vitest';
 import { SYSTEM_CLOCK } from '../../src/client/clock.ts';
+import { Dispatcher } from '../../src/client/dispatcher.ts';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { RemoteTransport } from '../../src/client/remote-transport.ts';
 
@@ -64,6 +65,25 @@ export class ClientTimeouts {
   /** Lets a call that has just begun time out after `count` attempts, and returns its outcome. */
   async expireAfterAttempts<T>(count: number, call: Promise<T>): Promise<T> {
     await Promise.race([call, this.waitForAttempts(count)]);
+    return this.expire(call);
+  }
+
+  /**
+   * Lets a call that has just begun time out as soon as `count` attempts have failed. No attempt is in flight then, which would
+   * make the outcome of a write unknown.
+   */
+  async expireAfterFailures<T>(count: number, call: Promise<T>): Promise<T> {
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to its instance below
+    const { onAttemptEnded } = Dispatcher.prototype;
+    const spy = vi.spyOn(Dispatcher.prototype, 'onAttemptEnded');
+    const failures = new Promise<void>((resolve) => {
+      spy.mockImplementation(function (this: Dispatcher, ...args) {
+        onAttemptEnded.apply(this, args);
+        if (spy.mock.calls.length === count) resolve();
+      });
+    });
+
+    await Promise.race([call, failures]).finally(() => spy.mockRestore());
     return this.expire(call);
   }
 
