@@ -1,26 +1,25 @@
 /** Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost. */
 import { describe, expect, test } from 'vitest';
-import { Random } from '../../src/lib/random.ts';
 import { measureFailover } from '../live/failover-run.ts';
 import { measureMemberChanges } from '../live/members-run.ts';
 import { countElections } from '../live/spurious-elections-run.ts';
 import type { TargetMode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-run.ts';
+import { SEED } from '../support/seed.ts';
 import { crashRepeatedly } from './crash-loop.ts';
 import { startCluster } from './support.ts';
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const seed = new Random(`${process.pid}/${Date.now()}`).uint32();
 
 /** Runs a short torture test, and expects it to find no problem. */
 async function runTorture(
   mode: TargetMode,
   duration: { readonly seconds: number; readonly cycles: number },
 ): Promise<TortureResult> {
-  print(`torture ${mode}, seed ${seed}`);
+  print(`torture ${mode}, seed ${SEED}`);
   const config = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', historyPath: '' };
   const listener = { log: print, showStatus: () => undefined };
-  const result = await torture({ mode, seed, ...config, ...duration }, listener);
+  const result = await torture({ mode, seed: SEED, ...config, ...duration }, listener);
   print(JSON.stringify(result));
   expect(result.violations).toEqual([]);
   expect(result.ledgerWrites).toBeGreaterThan(0);
@@ -47,8 +46,8 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('failover: a client writes again after its leader has died', async () => {
-    const result = await measureFailover({ rounds: 3, nodes: 3, inflight: 16, seed }, print);
-    print(`failover, seed ${seed}: ${JSON.stringify(result.failoverMs)}`);
+    const result = await measureFailover({ rounds: 3, nodes: 3, inflight: 16, seed: SEED }, print);
+    print(`failover, seed ${SEED}: ${JSON.stringify(result.failoverMs)}`);
     expect(result.violations).toEqual([]);
     // How soon depends on the machine, so that is left to `npm run bench`.
     expect(result.failoverMs.p50).toBeGreaterThan(0);
@@ -56,8 +55,8 @@ describe('short runs of the live tests', () => {
 
   test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
     const config = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
-    const result = await measureMemberChanges({ ...config, seed }, print);
-    print(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
+    const result = await measureMemberChanges({ ...config, seed: SEED }, print);
+    print(`members, seed ${SEED}: longest gaps ${JSON.stringify(result.gapMs)}`);
     expect(result.violations).toEqual([]);
     expect(result.finalMembers).toHaveLength(3);
     expect(result.finalMembers.every((id) => id > 3)).toBe(true);
@@ -65,7 +64,7 @@ describe('short runs of the live tests', () => {
   }, 120_000);
 
   test('elections: none happens needlessly while idle, under full load, or while followers freeze', async () => {
-    const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed }, print);
+    const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed: SEED }, print);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);
     expect(result.phases.map((phase) => phase.acknowledged > 0)).toEqual([false, true, true]);

@@ -1,4 +1,4 @@
-/** Runs random greedy clients of every protocol against a real cluster. Set `OXIDE_KV_SEED` to replay the same sequence of clients. */
+/** Runs random greedy clients of every protocol against a real cluster. The seed determines their sequence. */
 import type { Socket } from 'node:net';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
@@ -7,6 +7,7 @@ import { getValueAtPath } from '../../src/lib/validate.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-generators.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { SEED } from '../support/seed.ts';
 import {
   GREEDY_CLIENTS,
   LARGE_KEY_VALUES,
@@ -23,12 +24,12 @@ const CLIENTS_MAX = 24;
  * results that each of the three replicas caches to deduplicate retried writes.
  */
 const OVERHEAD_BYTES = 768 * 1_048_576;
-const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 
 test('greedy clients cost bounded memory, cause no election, and starve neither fast nor slow readers', async () => {
   const basePort = await findFreePorts(3);
   await using cluster = await Cluster.start({
     nodes: 3,
+    seed: SEED,
     electionMs: 1000,
     clientPorts: { basePort, strict: true },
   });

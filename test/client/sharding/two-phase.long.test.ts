@@ -1,6 +1,7 @@
 /** Checks two-phase commit in more scenarios, and checks that the model detects every mutant of the protocol. */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
+import { SEED } from '../../support/seed.ts';
 import { PROTOCOL_MUTANTS, loadMutant } from './mutants.ts';
 import {
   SLOW_SCENARIOS,
@@ -33,9 +34,8 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test('in 1,000 random runs with fresh seeds', { timeout: 120_000 }, async () => {
-    const firstSeed = Math.floor(Math.random() * 2 ** 31);
-    expect(explainFailure(await searchRandomly({ firstSeed, count: 1000 }))).toBe('');
+  test('in 1,000 random runs', { timeout: 120_000 }, async () => {
+    expect(explainFailure(await searchRandomly({ firstSeed: SEED, count: 1000 }))).toBe('');
   });
 });
 

@@ -1,9 +1,8 @@
-/** Runs new random seeds each time, and prints them in the test titles. The fixed seeds are in the corpus. */
+/** Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. Seeds that found bugs are in the corpus. */
 import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { replayEntry } from '../../support/corpus.ts';
-
-const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
+import { listSeeds } from '../../support/seed.ts';
 
 /** Whether the fault plan of this seed changes the membership continuously. */
 function hasMemberChurn(seed: number): boolean {
@@ -19,17 +18,14 @@ test.each([
   ['lease', 2],
   ['damage', 2],
   ['steady', 2],
-] as const)(
-  `finds no violation: profile %s, %i seeds from ${FIRST_SEED} on`,
-  { timeout: 120_000 },
-  (profile, count) => {
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + count; seed++)
-      expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
-  },
-);
+] as const)('finds no violation: profile %s, %i seeds', { timeout: 120_000 }, (profile, count) => {
+  for (const seed of listSeeds(count)) {
+    expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
+  }
+});
 
-test(`finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`, { timeout: 240_000 }, () => {
-  const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberChurn);
+test('finds no violation with continuous membership changes', { timeout: 240_000 }, () => {
+  const seeds = listSeeds(300).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, finding: '' }), `seed ${seed}`).toBeUndefined();
 });

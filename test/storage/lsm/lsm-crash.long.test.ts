@@ -31,6 +31,7 @@ import {
   writeRandomVersions,
 } from './lsm-support.ts';
 import { failNthCall } from '../../support/disk-faults.ts';
+import { listSeeds } from '../../support/seed.ts';
 
 const OPTIONS: LsmOptions = {
   ...TINY_OPTIONS,
@@ -331,14 +332,11 @@ test('a tree that is closed before it commits a background compaction leaves no 
 });
 
 test('a tree returns the same read results as the model throughout random operations', () => {
-  const seedBase = Date.now() % 1_000_000;
   const total = { restarts: 0, installs: 0, checks: 0 };
   const runCount = scaleIterations(80);
-  for (let i = 0; i < runCount; i++) {
-    // The first 60 seeds are fixed, and the others differ from run to run.
-    const seed = i < 60 ? `life/${i}` : `fresh/${seedBase + i}`;
+  for (const seed of listSeeds(runCount)) {
     try {
-      const { restarts, installs, checks } = runRandomOperations(seed);
+      const { restarts, installs, checks } = runRandomOperations(`life/${seed}`);
       total.restarts += restarts;
       total.installs += installs;
       total.checks += checks;

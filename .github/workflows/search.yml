@@ -1,0 +1,23 @@
+# Each night: the randomized tests with a fresh seed. A failure blocks no change, and its log says how to repeat it.
+name: search
+on:
+  schedule:
+    - cron: '17 3 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  search:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: '20'
+          cache: npm
+      - run: npm run test:search
+        env:
+          EVERYTHING: '1'
