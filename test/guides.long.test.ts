@@ -48,7 +48,7 @@ describe('the documentation', () => {
   const readStatusTable = async (): Promise<string> => (await runInProcess(['status', '-e', getAddress(1)])).out;
 
   beforeAll(async () => {
-    cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+    cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true });
     await cluster.leader();
   });
 

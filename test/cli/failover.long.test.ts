@@ -54,7 +54,7 @@ test.each([
   ['demo', 'tcp'],
   ['library', 'channel'],
 ] as const)('only a server replaces a crashed thread before the timeout: %s on %s', async (entryPoint, transport) => {
-  const cluster = await Cluster.start({ transport, electionMs: ELECTION_MS }, entryPoint);
+  const cluster = await Cluster.start({ transport, seed: 1, electionMs: ELECTION_MS }, entryPoint);
   onTestFinished(() => cluster.stop());
   await cluster.client().set('k', 'v');
   await awaitConvergence(cluster);

@@ -37,7 +37,7 @@ describe('remote client: finding a node', () => {
 });
 
 test('a client leaves a leader that is cut off, and a node that restarts in the minority still names the majority', async () => {
-  const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+  const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true });
   closeLater({ close: () => cluster.stop() });
   const node = await cluster.leader();
   const kv = await connectClient([node.client], { timeoutMs: 60_000 });

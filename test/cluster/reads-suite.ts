@@ -7,7 +7,7 @@ import type { ClusterOptions } from '../../src/cluster/api.ts';
 export function describeReads(modes: readonly (readonly [name: string, options: ClusterOptions])[]): void {
   describe.each(modes)('a read %s', (_, options) => {
     test('sees earlier writes at every node, even after the leader is gone', async () => {
-      await using cluster = await Cluster.start({ nodes: 3, electionMs: 100, heartbeatMs: 20, ...options });
+      await using cluster = await Cluster.start({ nodes: 3, seed: 1, electionMs: 100, heartbeatMs: 20, ...options });
       const writer = cluster.client();
       const readers = [1, 2, 3].map((node) => cluster.client({ node }));
       for (let i = 0; i < 5; i++) {

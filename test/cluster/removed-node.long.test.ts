@@ -5,7 +5,7 @@ import { Cluster } from '../../src/index.ts';
 test.each(['replaceNode', 'removeNode'] as const)(
   'A client that is bound to one node gets an error after %s()',
   async (change) => {
-    await using cluster = await Cluster.start({ nodes: 3 });
+    await using cluster = await Cluster.start({ nodes: 3, seed: 1 });
     const client = cluster.client({ node: 2 });
     await client.set('a', '1');
     const changes = client.watch('')[Symbol.asyncIterator]();

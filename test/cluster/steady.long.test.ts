@@ -108,7 +108,7 @@ function matchSlowSync(remedy: string): RegExp {
 }
 
 test('Cluster.start() names slow syncs in its errors and its status while they prevent elections', async () => {
-  const cluster = await Cluster.start({ nodes: 2, electionMs: 40 });
+  const cluster = await Cluster.start({ nodes: 2, seed: 1, electionMs: 40 });
   onTestFinished(() => cluster.stop());
   const explanation = matchSlowSync('raise the option electionMs');
   const listProblems = (): string =>

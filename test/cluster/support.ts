@@ -13,6 +13,7 @@ import type { ClusterOptions, ClusterNode } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster/view.ts';
 import { OxideError } from '../../src/lib/errors.ts';
+import { SEED } from '../support/seed.ts';
 
 const POLL_MS = 10;
 /** This deadline only catches hangs, so it is far longer than any expected wait. */
@@ -20,7 +21,7 @@ export const DEADLINE_MS = 20_000;
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
-  const cluster = await Cluster.start(options);
+  const cluster = await Cluster.start({ seed: SEED, ...options });
   onTestFinished(() => cluster.stop());
   await cluster.leader({ timeoutMs: DEADLINE_MS });
   return cluster;
@@ -41,7 +42,7 @@ export function sharedCluster(options: ClusterOptions = {}): () => Promise<Clust
   let cluster: Cluster | undefined;
   afterAll(() => cluster?.stop());
   return async () => {
-    cluster ??= await Cluster.start(options);
+    cluster ??= await Cluster.start({ seed: SEED, ...options });
     await cluster.reset();
     await awaitConvergence(cluster);
     return cluster;

@@ -62,7 +62,7 @@ test('a cluster restarts from its data directory with different ports, and with 
 
 test('a cluster without client ports does not keep the process alive', async () => {
   const result = await runProgram(`
-    const cluster = await Cluster.start({ transport: 'tcp' });
+    const cluster = await Cluster.start({ transport: 'tcp', seed: 1 });
     await cluster.node(1).restart();
     await cluster.client().set('a', '1');
     console.log('done');`);

@@ -63,7 +63,7 @@ class FailoverClient {
 }
 
 test('only one client at a time holds a lock, even if the clients use different nodes and the leader crashes', async () => {
-  const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+  const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true });
   const addresses = cluster.nodes.map(({ client }) => client);
   const holderHistory: number[] = [];
   let holder: number | undefined;

@@ -68,7 +68,7 @@ test.each(['memory', 'lsm'] as const)(
   'a real etcd can restore our snapshot with its keys, history, hashes and leases (%s engine)',
   needsEtcd,
   async (engine) => {
-    const cluster = await Cluster.start({ nodes: 3, clientPorts: true, engine });
+    const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true, engine });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
     const [file, etcdDataDir] = [join(folder, 'backup.db'), join(folder, 'etcd')];
     const [firstAddress = '', secondAddress = ''] = cluster.nodes.map(({ client }) => client);
@@ -119,7 +119,7 @@ test('a cluster can be restored from the database file of a stopped etcd', needs
     dataDir,
   ]);
   expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
-  const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
+  const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true, dataDir });
   const restoredClient = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
   const response = asFields(await callMethod(restoredClient, 'Range', ALL_KEYS));
   expect(response['kvs']).toEqual(kvs);

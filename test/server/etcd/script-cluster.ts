@@ -23,7 +23,7 @@ type Role = 'leader' | 'follower';
 export function useCluster(): (role: Role) => Promise<readonly number[]> {
   let cluster: ClusterHandle | undefined;
   beforeAll(async () => {
-    if (etcdPorts === undefined) cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+    if (etcdPorts === undefined) cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true });
   });
   afterAll(() => cluster?.stop());
   return async (role) => {
