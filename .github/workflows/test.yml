@@ -1,5 +1,5 @@
 # Each push: the newcomer's tests and the smoke test on every supported version of Node.js and on the systems that
-# laptops run, and the whole gate once.
+# laptops run, and the whole gate once, split among several machines.
 name: test
 on:
   push:
@@ -50,10 +50,15 @@ jobs:
   gate:
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        # `long I/N` passes --shard=I/N to Vitest, so each I from 1 to N must be listed.
+        part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
           node-version: '20'
           cache: npm
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}
