@@ -18,6 +18,7 @@ their default settings, and values have 100 bytes. It needs Linux, etcd and h2lo
 First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow:
 the leader is killed with SIGKILL, or frozen with SIGSTOP.
 Then each store in turn is filled with keys, read, watched, and restarted after SIGKILL.
+With several rounds, their lowest and highest figures follow the median. Where ranges overlap, a difference may be noise.
 A measurement that fails says so in its cell, and makes the exit code 1.
 
 Examples:
@@ -30,7 +31,7 @@ const args = readArguments('bench', DESCRIPTION, {
   baseline: { help: 'another built clone, whose engines are measured too and compared with these', value: '' },
   rounds: { help: 'rounds of failovers and small requests; 0 skips them', value: '3' },
   seconds: { help: 'duration of each load of small requests', value: '1.5' },
-  warm: { help: 'seconds of puts, of gets and of swaps before the first round, for the JIT compiler', value: '5' },
+  warm: { help: 'seconds of each load on each store before the first round, for the JIT compiler', value: '5' },
   keys: { help: 'keys in a filled store', value: '1000000' },
   fills: { help: 'rounds of filling, reading and restarting; 0 skips them', value: '1' },
   port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
@@ -177,20 +178,35 @@ async function measureRequests(entry: Entry, { load, inFlight }: (typeof LOADS)[
   });
 }
 
+/** Runs every load on every store without recording it. The stores take turns, as they do in the rounds. */
+async function warmUp(entries: readonly Entry[]): Promise<void> {
+  for (const { load, inFlight } of LOADS) {
+    const options = { inFlight, seconds: settings.warmSeconds, directory };
+    for (const entry of entries) {
+      report(entry, `warming up ${load.name}s, ${inFlight} in flight`);
+      await measure(entry, [], async () => (await measureLoad(entry.cluster, load, options)).perSecond);
+    }
+  }
+}
+
 /** All clusters keep running, so that they can take short turns without being warmed up again. */
 async function compareEmptyStores(): Promise<void> {
   const entries: Entry[] = [];
   for (const contestant of contestants) {
     const entry = start(contestant);
     entries.push(entry);
-    report(entry, 'starting and warming up');
-    for (const load of settings.warmSeconds > 0 ? [PUT, GET, COMPARE_AND_SWAP] : []) {
-      const options = { inFlight: 64, seconds: settings.warmSeconds, directory };
-      await measure(entry, [], async () => (await measureLoad(entry.cluster, load, options)).perSecond);
+    report(entry, 'starting');
+    await measure(entry, [], () => entry.cluster.findLeader());
+  }
+
+  if (settings.warmSeconds > 0) await warmUp(entries);
+
+  for (let round = 0; round < settings.rounds; round++) {
+    for (const load of LOADS) {
+      for (const entry of alternate(entries, round)) await measureRequests(entry, load);
     }
   }
-  for (let round = 0; round < settings.rounds; round++)
-    for (const load of LOADS) for (const entry of alternate(entries, round)) await measureRequests(entry, load);
+
   for (const { cluster } of entries) await cluster.kill();
 }
 

@@ -31,15 +31,24 @@ export function formatNumber(value: number): string {
   return value.toLocaleString('en-US', { maximumFractionDigits: value < 100 ? 1 : 0 });
 }
 
+function formatRange(samples: readonly number[]): string {
+  return `${formatNumber(Math.min(...samples))}–${formatNumber(Math.max(...samples))}`;
+}
+
 function formatCell(cell: Cell | undefined, baseline: Cell | undefined): string {
   if (cell === undefined) return '–';
   const { samples, errors } = cell;
   const median = computeMedian(samples);
   if (median === undefined) return `failed: ${errors[0]?.replaceAll(/[\s|]+/g, ' ').slice(0, ERROR_CHARS_MAX)}`;
-  const notes = errors.length === 0 ? [] : [`${errors.length} of ${errors.length + samples.length} failed`];
+
+  const notes: string[] = [];
+  if (samples.length > 1) notes.push(formatRange(samples));
+  if (errors.length > 0) notes.push(`${errors.length} of ${errors.length + samples.length} failed`);
   const baselineMedian = computeMedian(baseline?.samples ?? []) ?? 0;
-  if (baselineMedian > 0)
+  if (baselineMedian > 0) {
     notes.push(`${median < baselineMedian ? '' : '+'}${((median / baselineMedian - 1) * 100).toFixed(1)} %`);
+  }
+
   return formatNumber(median) + (notes.length === 0 ? '' : ` (${notes.join(', ')})`);
 }
 
