@@ -40,8 +40,8 @@ describe('short runs of the live tests', () => {
   }, 60_000);
 
   test('torture: killed, stopped and partitioned processes lose nothing, and the history is linearizable', async () => {
-    const result = await runTorture('process-per-node', { cycles: 0, seconds: 18 });
-    expect(result.faultCycles).toBeGreaterThan(0);
+    const result = await runTorture('process-per-node', { cycles: 6, seconds: 120 });
+    expect(result.faultCycles).toBe(6);
     expect(result.undecidedGroups).toBe(0);
   }, 120_000);
 

@@ -4,8 +4,11 @@
  * directly. Put the seed in the message of a failure, and never in the name of a test.
  */
 
-/** This lies far above the seeds of `npm run sim:gate`, so that a range that begins here repeats none of them. */
-const FIXED_SEED = 1_000_000;
+/**
+ * This lies far above the seeds of `npm run sim:gate`, so that a range that begins here repeats none of them.
+ * With it, the short torture run of test/cluster kills, stops and partitions processes, which not every seed does.
+ */
+const FIXED_SEED = 1_000_043;
 const SEED_MAX = 0xffff_ffff;
 
 function readSeed(): number {
