@@ -85,7 +85,7 @@ const examples = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'ut
   .filter((name) => /\.tsx?$/.test(name))
   .flatMap((name) => findExamples(`src/${name.replaceAll('\\', '/')}`));
 
-test('every example compiles', { timeout: 120_000 }, () => {
+test('every example compiles', () => {
   expect(examples).not.toEqual([]);
   // An example with a type error is added on purpose. Its error proves that the compiler ran and found the package's types.
   const invalidExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };

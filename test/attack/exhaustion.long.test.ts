@@ -5,7 +5,7 @@ import { attackByExhaustion } from './exhaustion-attack.ts';
 
 const SEED_COUNT = process.env['EVERYTHING'] === '1' ? 3000 : 1000;
 
-test(`a follower keeps the votes and entries that it acknowledged: ${SEED_COUNT} seeds`, { timeout: 120_000 }, () => {
+test(`a follower keeps the votes and entries that it acknowledged: ${SEED_COUNT} seeds`, () => {
   for (const seed of listSeeds(SEED_COUNT)) {
     try {
       attackByExhaustion(seed);

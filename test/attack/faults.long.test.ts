@@ -9,7 +9,7 @@ import { SCENARIOS } from './scenarios.ts';
 
 const STRIDE = 11;
 
-describe('failing file system calls', { timeout: 120_000 }, () => {
+describe('failing file system calls', () => {
   test.each(SCENARIOS)('$name', (scenario) => {
     const { runCount, violations } = attackByFaults(scenario, STRIDE);
     expect(violations).toEqual([]);

@@ -6,7 +6,7 @@ import { createFlipTargets } from './flip-targets.ts';
 
 const STRIDE = 25;
 
-describe('bit rot', { timeout: 120_000 }, () => {
+describe('bit rot', () => {
   test.each(createFlipTargets())('$name', (target) => {
     const result = attackByFlips(target, STRIDE);
     expect(result.violations).toEqual([]);

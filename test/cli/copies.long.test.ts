@@ -97,4 +97,4 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);
   expect(await client.getText('b7')).toBe('b');
   await client.close();
-}, 120_000);
+});

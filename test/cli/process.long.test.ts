@@ -145,7 +145,7 @@ test('node: a fourth node joins given only the cluster name and one peer address
   } finally {
     for (const node of nodes.values()) node.child.kill('SIGKILL');
   }
-}, 60_000);
+});
 
 function getHangupTestPath(name: string): string {
   return join(directory, `hangup-${name}`);
@@ -300,7 +300,7 @@ describe('demo without a terminal', () => {
     },
   );
 
-  test('plays its story to the verdict, and then serves clients', { timeout: 180_000 }, async () => {
+  test('plays its story to the verdict, and then serves clients', async () => {
     const { demo, port } = await startDemo();
     await demo.waitForOutput(/The history is linearizable\.\nThe cluster keeps running/, 150_000);
     expect(demo.lines[0]).toContain('--plain');

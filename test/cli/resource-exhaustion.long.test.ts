@@ -139,7 +139,6 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       expect(await firstClient.get('refused')).toContain('not_found');
       expect(server.out, 'no leader steps down because of the full disk').not.toMatch(/able to write|finished a write/);
     },
-    90_000,
   );
 });
 
@@ -173,6 +172,5 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
       await expectAllKeysReadable(client);
       expect(server.out).not.toContain('stops voting');
     },
-    90_000,
   );
 });

@@ -36,7 +36,7 @@ describe('sim', () => {
     } finally {
       rmSync(directory, { recursive: true });
     }
-  }, 120_000);
+  });
 
   test.each(['--seed', '--seeds'])('appends the totals of a single seed, given by %s, too', async (option) => {
     const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
@@ -62,7 +62,7 @@ describe('sim', () => {
     const replayed = await runSim(...reproduceArgs.split(' '));
     expect(replayed.code).toBe(1);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
-  }, 120_000);
+  });
 
   test('counts one of a thing in the singular, and claims no success if every seed was vacuous', () => {
     const ones = {

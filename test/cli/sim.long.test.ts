@@ -23,19 +23,19 @@ describe('sim', () => {
     const argv = ['sim', '--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1'];
     expect(await run(argv, context)).toBe(130);
     expect(context.outSink.text).toMatch(/^Seed \d+ violates [a-z]+[^]*^Script \(\d+ faults?\):$/m);
-  }, 120_000);
+  });
 
   test('fails if no seed tested anything', async () => {
     // Without its faults, a run of this profile meets no adversity.
     const allFaults = Array.from({ length: 100 }, (_, i) => i).join(',');
     const { code, err } = await runSim('--profile', 'steady', '--seed', '1', '--omit', allFaults);
     expect([code, err]).toEqual([1, expect.stringContaining('No seed made enough progress to test anything')]);
-  }, 120_000);
+  });
 
   test('prints the same trace for a seed every time', async () => {
     const first = await runSim('--seed', '17', '--trace');
     expect(first.code).toBe(0);
     expect(first.out.split('\n').length).toBeGreaterThan(100);
     expect(stripTimings((await runSim('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
-  }, 60_000);
+  });
 });

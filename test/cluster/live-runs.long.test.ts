@@ -31,19 +31,19 @@ async function runTorture(
 describe('short runs of the live tests', () => {
   test('crashes: after twenty crashes under load, every node has all acknowledged writes', async () => {
     await crashRepeatedly(await startCluster(), 20);
-  }, 120_000);
+  });
 
   test('torture: kill -9 of a cluster loses nothing', async () => {
     const result = await runTorture('single-process', { cycles: 1, seconds: 60 });
     expect(result.faultCycles).toBe(1);
     expect(result.faultCounts.kills).toBe(1);
-  }, 60_000);
+  });
 
   test('torture: killed, stopped and partitioned processes lose nothing, and the history is linearizable', async () => {
     const result = await runTorture('process-per-node', { cycles: 6, seconds: 120 });
     expect(result.faultCycles).toBe(6);
     expect(result.undecidedGroups).toBe(0);
-  }, 120_000);
+  });
 
   test('failover: a client writes again after its leader has died', async () => {
     const result = await measureFailover({ rounds: 3, nodes: 3, inflight: 16, seed: SEED }, print);
@@ -51,7 +51,7 @@ describe('short runs of the live tests', () => {
     expect(result.violations).toEqual([]);
     // How soon depends on the machine, so that is left to `npm run bench`.
     expect(result.failoverMs.p50).toBeGreaterThan(0);
-  }, 60_000);
+  });
 
   test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
     const config = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
@@ -61,7 +61,7 @@ describe('short runs of the live tests', () => {
     expect(result.finalMembers).toHaveLength(3);
     expect(result.finalMembers.every((id) => id > 3)).toBe(true);
     expect(result.acknowledged).toBeGreaterThan(100);
-  }, 120_000);
+  });
 
   test('elections: none happens needlessly while idle, under full load, or while followers freeze', async () => {
     const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed: SEED }, print);
@@ -71,5 +71,5 @@ describe('short runs of the live tests', () => {
     // Elections are allowed only if a thread or the disk has stalled for as long as an election timeout.
     for (const { stallMsMax, syncMsMax, elections } of result.phases)
       if (stallMsMax < 100 && syncMsMax < 100) expect(elections).toBe(0);
-  }, 60_000);
+  });
 });

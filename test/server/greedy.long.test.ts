@@ -74,4 +74,4 @@ test('greedy clients cost bounded memory, cause no election, and starve neither 
   expect(sockets, 'the greedy clients').not.toEqual([]);
   expect(maxGrowthBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.memoryBudgetBytes + OVERHEAD_BYTES);
   expect(await readTerm(), `seed ${SEED}`).toBe(term);
-}, 180_000);
+});

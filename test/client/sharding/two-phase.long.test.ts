@@ -34,7 +34,7 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test('in 1,000 random runs', { timeout: 120_000 }, async () => {
+  test('in 1,000 random runs', async () => {
     expect(explainFailure(await searchRandomly({ firstSeed: SEED, count: 1000 }))).toBe('');
   });
 });

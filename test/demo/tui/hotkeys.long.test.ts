@@ -5,7 +5,7 @@ import { findFreePorts } from '../../support/ports.ts';
 import { openPty, pollScreen } from '../../support/pty.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
-test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), timeout: 180_000 }, async () => {
+test('every hotkey acts on the real cluster', requirePrograms('tmux'), async () => {
   const pty = openPty();
   onTestFinished(() => pty.close());
   const pressAndExpect = async (keys: string, effect: RegExp): Promise<void> => {

@@ -9,7 +9,6 @@ import { Executor } from '../../../src/sim/script/executor.ts';
 
 test.concurrent.for(['channel', 'tcp'] as const)(
   'shows each phase of an election after a cluster reset, a membership change and a leader crash, over %s',
-  { timeout: 180_000 },
   async (transport, { expect, onTestFinished }) => {
     const cluster = await startSlowCluster({ nodes: 3, transport });
     const executor = new Executor(cluster);

@@ -21,7 +21,7 @@ function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly 
   return keys?.slice(1);
 }
 
-test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
+test('plays the tour on a real cluster', async () => {
   const pty = openPty();
   onTestFinished(() => pty.close());
   pty.resize(80, 24);

@@ -92,20 +92,16 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
   return hasEnded;
 }
 
-test.each(['server', 'client'] as const)(
-  'a %s never throws on corrupted frames',
-  { timeout: 120_000 },
-  async (role) => {
-    const random = new Random(`broken ${role}`);
-    const rounds = scaleIterations(40_000);
-    let endedCount = 0;
-    for (let round = 0; round < rounds; round++) {
-      if (feedCorruptedFrames(random, role)) endedCount += 1;
-      // Deferred callbacks must get a chance to run too.
-      if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
-    }
-    // The fuzzing is useful only if some connections are closed and some survive.
-    expect(endedCount).toBeGreaterThan(rounds / 5);
-    expect(endedCount).toBeLessThan(0.95 * rounds);
-  },
-);
+test.each(['server', 'client'] as const)('a %s never throws on corrupted frames', async (role) => {
+  const random = new Random(`broken ${role}`);
+  const rounds = scaleIterations(40_000);
+  let endedCount = 0;
+  for (let round = 0; round < rounds; round++) {
+    if (feedCorruptedFrames(random, role)) endedCount += 1;
+    // Deferred callbacks must get a chance to run too.
+    if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
+  }
+  // The fuzzing is useful only if some connections are closed and some survive.
+  expect(endedCount).toBeGreaterThan(rounds / 5);
+  expect(endedCount).toBeLessThan(0.95 * rounds);
+});

@@ -13,7 +13,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-describe('a follower that is far behind', { timeout: 120_000 }, () => {
+describe('a follower that is far behind', () => {
   test('receives 64 MiB over links that lose a tenth of the frames, without delaying a heartbeat', () => {
     expectTransferDespiteLosses(1024);
   });

@@ -18,13 +18,13 @@ test.each([
   ['lease', 2],
   ['damage', 2],
   ['steady', 2],
-] as const)('finds no violation: profile %s, %i seeds', { timeout: 120_000 }, (profile, count) => {
+] as const)('finds no violation: profile %s, %i seeds', (profile, count) => {
   for (const seed of listSeeds(count)) {
     expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
   }
 });
 
-test('finds no violation with continuous membership changes', { timeout: 240_000 }, () => {
+test('finds no violation with continuous membership changes', () => {
   const seeds = listSeeds(300).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, finding: '' }), `seed ${seed}`).toBeUndefined();

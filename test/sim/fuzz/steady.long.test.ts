@@ -39,12 +39,12 @@ function runMutant(replacements: readonly Replacement[], seed: number): string {
 test.each([
   ['an election timeout of 250 ms', SHORT_TIMEOUT, 2, 'violates stable leader'],
   ['back-pressure that waits for the whole log', WAITS_FOR_THE_WHOLE_LOG, 29, 'a small write at'],
-] as const)('detects %s', { timeout: 120_000 }, (_, replacements, seed, message) => {
+] as const)('detects %s', (_, replacements, seed, message) => {
   expect(simulate('steady', { seed })).toMatchObject({ failure: undefined, report: { isVacuous: false } });
   expect(runMutant(replacements, seed)).toContain(message);
 });
 
-test('a run without adversity is vacuous, although its clients make progress', { timeout: 120_000 }, () => {
+test('a run without adversity is vacuous, although its clients make progress', () => {
   const omittedFaults = new Set(Array.from({ length: 100 }, (_, i) => i));
   const { report, failure } = simulate('steady', { seed: 1, omittedFaults });
   expect(failure).toBeUndefined();

@@ -38,7 +38,7 @@ beforeAll(async () => {
   const args = [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`, '--log-outputs=stdout'];
   server = new CliProcess(args, { program: process.execPath });
   await server.waitForOutput(/ready to serve client requests/);
-}, 60_000);
+});
 
 afterAll(async () => {
   await server.stop();
@@ -79,7 +79,7 @@ describe("etcd's Go client", requirements, () => {
       env,
     });
     expect(await build.finished).toMatchObject({ exitStatus: 0, err: '' });
-  }, 240_000);
+  });
 
   test.each([
     ['watch', 'the watcher keeps asking for a compacted revision'],

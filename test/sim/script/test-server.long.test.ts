@@ -102,7 +102,7 @@ test('an etcd test suite with leases, elections and partitions needs no sleep, a
   const firstRevisions = await runSuite();
   expect(firstRevisions).toHaveLength(Object.keys(SUITE).length);
   expect(await runSuite()).toEqual(firstRevisions);
-}, 120_000);
+});
 
 test('a lease with a TTL of 5 s and keep-alive survives 10,000 puts, and virtual time does not run ahead of real time', async () => {
   const store = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
@@ -121,7 +121,7 @@ test('a lease with a TTL of 5 s and keep-alive survives 10,000 puts, and virtual
     expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', lease: '7' })).code).toBe(0);
   // A busy machine cannot make this check fail, because load only increases the real time.
   expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
-}, 120_000);
+});
 
 test('old revisions stay readable after many writes, large values and a full disk, until the history reaches its size limit', async () => {
   const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
@@ -146,7 +146,7 @@ test('old revisions stay readable after many writes, large values and a full dis
   // These writes take the history past its limit of 64 MiB.
   for (let i = 0; i < 50; i++) await put(mebibyte);
   expect(await hasFirstWrite()).toBe(false);
-}, 120_000);
+});
 
 test('no call ends with `DeadlineExceeded` before its deadline, because the Go client would then retry it', async () => {
   const store = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });

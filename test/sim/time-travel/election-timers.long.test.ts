@@ -45,4 +45,4 @@ test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, wi
       scheduler.crash(id);
     }
   }
-}, 60_000);
+});

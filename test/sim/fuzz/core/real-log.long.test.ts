@@ -185,7 +185,7 @@ describe('the comparison with the model detects a log', () => {
 });
 
 describe('the profile log', () => {
-  it('is deterministic, and finds no violation if no bug is injected', { timeout: 180_000 }, () => {
+  it('is deterministic, and finds no violation if no bug is injected', () => {
     for (let seed = 1; seed <= scaleIterations(30); seed++) {
       const { report, failure } = simulate('log', { seed });
       expect(failure, `seed ${seed}`).toBeUndefined();
@@ -197,7 +197,7 @@ describe('the profile log', () => {
     ['truncates-only-in-memory', 12],
     ['never-syncs', 1],
     ['directory-without-sync', 1],
-  ])('detects a log that has the injected bug %s', { timeout: 180_000 }, (mutantName, firstSeed) => {
+  ])('detects a log that has the injected bug %s', (mutantName, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
     expect(seeds.some((seed) => simulate('log', { seed, mutantName }).failure !== undefined)).toBe(true);
   });
