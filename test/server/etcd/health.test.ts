@@ -86,3 +86,19 @@ test('health watchers receive each status change once, and the server polls the 
   vi.advanceTimersByTime(2000);
   expect(service.requests).toHaveLength(countAfter);
 });
+
+test.each([
+  ['', [200, 503, 503]],
+  ['?serializable=false', [200, 503, 503]],
+  ['?serializable=true', [200, 200, 503]],
+  ['?exclude=NOSPACE&serializable=true', [200, 200, 503]],
+])('/health%s reports whether a node is healthy, lags or has failed', async (query, expected) => {
+  const statuses: number[] = [];
+  for (const changeHealth of [() => undefined, makeNodeLag, makeNodeFail]) {
+    changeHealth();
+    const response = await fetch(`http://127.0.0.1:${server.port}/health${query}`);
+    expect(await response.json()).toMatchObject({ health: String(response.ok) });
+    statuses.push(response.status);
+  }
+  expect(statuses).toEqual(expected);
+});
