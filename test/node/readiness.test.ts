@@ -146,3 +146,22 @@ test('the readiness check does not wait behind large reads', () => {
   expect(kinds).toHaveLength(21);
   expect(kinds.slice(0, 5)).toContain('ok');
 });
+
+test('a node has just lost its leader for one election timeout, and not after a restart', () => {
+  const cluster = new NodeNetwork({ nodes: 2, seed: 1, raft: SERVER_TIMING });
+  const leader = cluster.runUntilElected().id;
+  const follower = cluster.host(3 - leader);
+  cluster.run(cluster.nowMs + 500);
+
+  cluster.crash(leader);
+  cluster.runUntil(() => follower.runningNode.leader === 0, 10_000);
+  cluster.run(cluster.nowMs + SERVER_TIMING.electionMs - 100);
+  expect(follower.runningNode.summary.hasJustLostLeader).toBe(true);
+  cluster.run(cluster.nowMs + 200);
+  cluster.submitAndWait(follower.id, READINESS_CHECK);
+  expect(follower.runningNode.summary.hasJustLostLeader).toBe(false);
+
+  cluster.crash(follower.id);
+  cluster.start(follower.id);
+  expect(follower.runningNode.summary.hasJustLostLeader).toBe(false);
+});

@@ -82,12 +82,24 @@ export interface Method<Req, Res> {
    * behind such a call.
    */
   readonly mayBlockIndefinitely?: true;
+  /** Set if a call that requires a leader may still begin just after the node has lost it. See {@link lacksLeader}. */
+  readonly mayBeginInElection?: boolean;
   open(context: Context, output: Output<Res>): Input<Req>;
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
 export function isLongLived({ isStream, mayBlockIndefinitely }: Method<unknown, unknown>): boolean {
   return isStream || mayBlockIndefinitely === true;
+}
+
+/**
+ * Whether a new call with the header `hasleader` must fail at once. A node gives up a crashed leader much sooner than etcd
+ * does, just when the clients of that leader open their watches again. An election that succeeds must not fail those.
+ */
+export function lacksLeader({ mayBeginInElection }: Method<unknown, unknown>, { service }: Context): boolean {
+  const { leader, hasJustLostLeader } = service.summary;
+  const mayAwaitElection = mayBeginInElection === true && hasJustLostLeader === true;
+  return leader === 0 && !mayAwaitElection;
 }
 
 /** Defines a method with one request and one response. */

@@ -114,7 +114,15 @@ export class ClusterProxy implements NodeService {
     this.#selectNode();
     const leader = this.#leader === 0 && !this.#isInGracePeriod ? 0 : this.#lastSummary.id;
     const watchCount = this.#watches.size;
-    return { ...this.#lastSummary, cluster: this.#clusterId, leader, revision: this.#highestRevision, watchCount };
+    // The grace period has already outlasted an election.
+    const leadership = { leader, hasJustLostLeader: false };
+    return {
+      ...this.#lastSummary,
+      cluster: this.#clusterId,
+      ...leadership,
+      revision: this.#highestRevision,
+      watchCount,
+    };
   }
 
   submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {

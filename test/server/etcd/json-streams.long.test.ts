@@ -127,6 +127,18 @@ describe.each([
     expect(service.requests).toEqual([]);
   });
 
+  test('only a watch may begin just after the leader was lost', async () => {
+    service.leader = 0;
+    service.hasJustLostLeader = true;
+    const watch = post('/v3/watch', REQUIRE_LEADER);
+    const renewal = post('/v3/lease/keepalive', REQUIRE_LEADER);
+    watch.body.write('{"create_request":{"key":"YQ=="}}');
+    renewal.body.write('{"ID":5}');
+
+    await expect.poll(watch.getText).toContain('"created":true');
+    await expect.poll(renewal.getText).toContain('etcdserver: no leader');
+  });
+
   test('only a watch that requires a leader ends when the leader is lost', async () => {
     const [plain, strict] = [post('/v3/watch'), post('/v3/watch', REQUIRE_LEADER)];
     for (const { body, lines } of [plain, strict]) {

@@ -26,6 +26,7 @@ export class StoreService implements NodeService {
   readonly requests: Request[] = [];
   readonly submitOptions: SubmitOptions[] = [];
   leader = 1;
+  hasJustLostLeader = false;
   isolationError: ErrorReply | undefined;
   /** If this hook returns a reply, the client gets that reply, and the store does not execute the request. */
   intercept: (request: Request) => Reply | undefined = () => undefined;
@@ -40,7 +41,8 @@ export class StoreService implements NodeService {
 
   get summary(): NodeSummary {
     const { revision, compactedRevision } = this.machine.store;
-    return { id: 2, cluster: 'test', term: 3, leader: this.leader, revision, compactedRevision, watchCount: 0 };
+    const { leader, hasJustLostLeader } = this;
+    return { id: 2, cluster: 'test', term: 3, leader, hasJustLostLeader, revision, compactedRevision, watchCount: 0 };
   }
 
   submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {
