@@ -250,3 +250,14 @@ describe('timeouts', () => {
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
   });
 });
+
+test.each([0, 197, 198, 199, 200, 201, 1100, 5000])(
+  'a web page cannot hide its Origin behind %i headers',
+  async (count) => {
+    const padding = Array.from({ length: count }, (_, i) => `x${i}: 1\r\n`).join('');
+    const headers = `${padding}Origin: http://site.example\r\nConnection: close\r\n`;
+    const request = formatPost('kv/deleterange', { key: 'AA==', range_end: 'AA==' }).replace('\r\n', `\r\n${headers}`);
+
+    expect(await sendAndReadAll(server.port, request)).toMatch(/web pages may not use this port|at most 200 headers/);
+  },
+);

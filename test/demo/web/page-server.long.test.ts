@@ -227,3 +227,21 @@ test('the server skips blocked default ports, and reports a blocked port that wa
   expect(Number(new URL(movedServer.studentUrl).port)).toBeGreaterThan(9099);
   await expect(PageServer.start({ host: '127.0.0.1', port: 9080 })).rejects.toThrow(/:9080: permission denied.*--port/);
 });
+
+test('rejects a request with more headers than it reads', async () => {
+  const headers = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`x${i}`, '1']));
+  expect(await getStatus('GET', '', headers)).toBe(431);
+});
+
+test.each(['', 'Expect: anything\r\n', 'Expect: 100-continue\r\n'])(
+  'holds only one response for a client that pipelines requests with %j',
+  async (header) => {
+    const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1').on('error', () => undefined);
+    let received = '';
+    socket.on('data', (chunk) => (received += chunk.toString('latin1')));
+    socket.end(`PUT /report?student=${ANN} HTTP/1.1\r\nHost: localhost\r\n${header}\r\n`.repeat(20));
+
+    await expect.poll(() => socket.closed).toBe(true);
+    expect([...received.matchAll(/HTTP\/1\.1 [2-5]/g)].length).toBeLessThanOrEqual(1);
+  },
+);

@@ -11,7 +11,7 @@ import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { type IncomingMessage, type Server, type ServerResponse, createServer } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { isIPv4, type Socket } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { gzipSync } from 'node:zlib';
@@ -19,6 +19,7 @@ import { encode } from 'uqr';
 import { resolvePackageFile } from '../../../cluster/package-files.ts';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
+import { createHttp1Server, hasTooManyHeaders } from '../../../net/http1.ts';
 import { canListenOn, listenOn } from '../../../net/listen.ts';
 import { Classroom, findLargestGroup, isLoopbackUrl, parseReport } from '../../lessons/classroom.ts';
 
@@ -98,7 +99,7 @@ export class PageServer {
     const hosts = await listHosts(options.host);
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
-      const server = createServer(httpOptions).setTimeout(idleMs);
+      const server = createHttp1Server(httpOptions).setTimeout(idleMs);
       limitConnections(server, connectionsMax);
       try {
         await listenOn(server, { host: options.host, port }, { backlog: BACKLOG });
@@ -119,7 +120,14 @@ export class PageServer {
     });
   }
 
-  #respond({ method, headers, socket, url = '' }: IncomingMessage, response: ServerResponse): void {
+  #respond(request: IncomingMessage, response: ServerResponse): void {
+    const { method, headers, socket, url = '' } = request;
+    // A response has no socket while it waits behind another one. Browsers do not pipeline their requests, and a client
+    // that does could make the server hold thousands of responses.
+    const isPipelined = response.socket === null;
+    if (isPipelined) return void socket.destroy();
+    if (hasTooManyHeaders(request)) return reject(response, 431, 'This request has too many headers');
+
     const [path, search] = url.split('?');
     const query = new URLSearchParams(search);
     if (!isOwnHost(headers.host, this.#hostNames))
