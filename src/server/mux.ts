@@ -61,6 +61,11 @@ export class MuxConnection implements Connection {
     return this.#client?.hasSentScript === true;
   }
 
+  /** Whether the port requires TLS, and the client has not completed its handshake. */
+  get isUnauthenticated(): boolean {
+    return this.#needsTls && this.#client === undefined;
+  }
+
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, partialRequestMs } = this.#host.limits;

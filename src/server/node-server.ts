@@ -157,7 +157,8 @@ export class NodeServer {
     const { budget, limits } = this.#host;
     if (budget.isFull)
       return createErrorReply('unavailable', 'The node is at its memory limit for the requests of all clients');
-    if (this.#connections.size < limits.connectionsMax) return undefined;
+    const hasRoom = this.#connections.size < limits.connectionsMax || this.#findUnauthenticated() !== undefined;
+    if (hasRoom) return undefined;
     return createErrorReply('unavailable', `The node is at its limit of ${limits.connectionsMax} connections`);
   }
 
@@ -168,17 +169,44 @@ export class NodeServer {
   #accept(socket: Socket): void {
     if (this.#closePromise !== undefined) return void socket.destroy();
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
+    this.#makeRoom(socket);
     if (this.#connections.size >= connectionsMax) return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
     const address = this.#addressCounts.add(socket);
     if (address === undefined) return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
     this.#host.metrics.traffic.add(socket);
     const connection = new MuxConnection(socket, this.#host);
     this.#connections.set(connection, address);
-    socket.once('close', () => {
-      this.#addressCounts.remove(address);
-      this.#connections.delete(connection);
-      this.#notifyIfAllConnectionsClosed();
-    });
+    socket.once('close', () => this.#forget(connection));
+  }
+
+  /**
+   * At a limit, closes the oldest connection that has not completed its TLS handshake. Otherwise a program without a
+   * certificate could keep all clients out, or all those that share its address.
+   */
+  #makeRoom({ remoteAddress = '' }: Socket): void {
+    const isAddressFull = this.#addressCounts.isFull(remoteAddress);
+    if (!isAddressFull && this.#connections.size < this.#host.limits.connectionsMax) return;
+
+    const connection = this.#findUnauthenticated(isAddressFull ? remoteAddress : undefined);
+    if (connection === undefined) return;
+    this.#forget(connection);
+    connection.destroy();
+  }
+
+  /** Returns the oldest unauthenticated connection from `remoteAddress`, or by default from any address. */
+  #findUnauthenticated(remoteAddress?: string): MuxConnection | undefined {
+    for (const [connection, address] of this.#connections) {
+      if (connection.isUnauthenticated && address === (remoteAddress ?? address)) return connection;
+    }
+    return undefined;
+  }
+
+  #forget(connection: MuxConnection): void {
+    const address = this.#connections.get(connection);
+    if (address === undefined) return;
+    this.#addressCounts.remove(address);
+    this.#connections.delete(connection);
+    this.#notifyIfAllConnectionsClosed();
   }
 
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
@@ -232,12 +260,15 @@ export class AddressCounts {
     this.#perAddressMax = perAddressMax;
   }
 
+  isFull(remoteAddress: string): boolean {
+    return (this.#counts.get(remoteAddress) ?? 0) >= this.#perAddressMax;
+  }
+
   /** Counts a connection. Returns the address to pass to {@link remove}, or undefined if that address has reached its limit. */
   add({ remoteAddress = '', localAddress = '' }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
     if (remoteAddress === localAddress) return '';
-    const count = this.#counts.get(remoteAddress) ?? 0;
-    if (count >= this.#perAddressMax) return undefined;
-    this.#counts.set(remoteAddress, count + 1);
+    if (this.isFull(remoteAddress)) return undefined;
+    this.#counts.set(remoteAddress, (this.#counts.get(remoteAddress) ?? 0) + 1);
     return remoteAddress;
   }
 
