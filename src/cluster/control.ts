@@ -12,7 +12,10 @@ import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 
 /** The settings of a node's client port. */
-export interface ClientPortSettings extends Omit<ServerSettings, 'service' | 'limits' | 'onFirstClient'> {
+export interface ClientPortSettings extends Omit<
+  ServerSettings,
+  'service' | 'limits' | 'onFirstClient' | 'onFirstLogin'
+> {
   /** The address that is advertised to clients. */
   readonly clientAddress: string;
   /** The client addresses of all nodes, by id, if they run in this process. */

@@ -116,6 +116,7 @@ export class MuxConnection implements Connection {
     const socket = new FairSocket(this.#socket, host.scheduler);
     if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
     const context = new Context(host.service, host.forward, this.#socket, host.metrics);
+    context.onLogin = host.onLogin;
     this.#client = context;
     switch (protocol) {
       case 'tls':

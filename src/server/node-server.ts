@@ -35,6 +35,8 @@ export interface ServerSettings {
   readonly limits?: Partial<ServerLimits>;
   /** Called when the first client connects, before it has sent anything. */
   readonly onFirstClient?: () => void;
+  /** Called when a client first tries to log in with a password, which this store does not check. */
+  readonly onFirstLogin?: () => void;
 }
 
 const BACKLOG = 1024;
@@ -55,6 +57,7 @@ export class NodeServer {
   readonly #sweepMs: number;
   readonly #sweepTimer: NodeJS.Timeout;
   #nowMs = 0;
+  #hasSeenLogin = false;
   #sweptAtMs: number = performance.now();
   #closePromise: Promise<void> | undefined;
   #onAllConnectionsClosed: (() => void) | undefined;
@@ -104,6 +107,10 @@ export class NodeServer {
       budget: new MemoryBudget(limits),
       scheduler: new TurnScheduler(),
       nowMs: () => this.#nowMs,
+      onLogin: () => {
+        if (!this.#hasSeenLogin) options.onFirstLogin?.();
+        this.#hasSeenLogin = true;
+      },
     };
     server.on('connection', (socket) => this.#accept(socket));
     server.once('connection', () => options.onFirstClient?.());

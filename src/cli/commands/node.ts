@@ -242,6 +242,9 @@ async function runNode(
   if (publicAddresses.length > 0) {
     err.line(`Warning: every machine that reaches ${publicAddresses.join(' or ')} can read and change all data`);
   }
+  if (args.has('client-ca') && nodeOptions.secret === undefined) {
+    err.line(`Warning: without --secret, the peer port ${listen} serves all keys to programs that have no certificate`);
+  }
   warnAboutCertExpiry(nodeOptions.tls, err);
   for (const address of [listen, clientListen])
     if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;

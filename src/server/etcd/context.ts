@@ -137,6 +137,8 @@ export class Context {
   authority: string | undefined;
   /** Whether the connection has carried a script of the test server. */
   hasSentScript = false;
+  /** Called whenever the client tries to log in with a password. */
+  onLogin: (() => void) | undefined;
   readonly #clusterId: bigint;
   /** The local address that the client connected to, and the URL scheme. */
   readonly #dialledAddress: string;
