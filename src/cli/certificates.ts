@@ -24,7 +24,7 @@ export function readClientTls(args: Args, env: NodeJS.ProcessEnv): Certificates 
 }
 
 export const SERVER_TLS_OPTIONS: Options = {
-  '--cert FILE': 'Require TLS from clients, and use this server certificate',
+  '--cert FILE': 'Require TLS from clients, and use this server certificate; a renewed one needs no restart',
   '--key FILE': 'The private key for --cert',
   '--client-ca FILE': 'Require client certificates signed by this CA',
 };

@@ -14,6 +14,7 @@ import { checkArgument, checkOptions } from '../lib/options.ts';
 import { Random } from '../lib/random.ts';
 import { expectNatural } from '../lib/validate.ts';
 import { LinkFaultTable, LINK_NODE_ID_MAX } from '../net/faults.ts';
+import type { Certificates } from '../net/tls.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
@@ -251,6 +252,12 @@ export class Cluster implements ClusterHandle {
     this.#checkRunning();
     if (fault !== 'disconnect') this.#areWatchesHeld = fault === 'hold';
     await Promise.all(this.#nodes.map((node) => node.injectWatchFault(fault, this.#compactedRevision)));
+  }
+
+  /** @internal Replaces the certificates of all client ports, for `serve`. It is not part of the public API. */
+  setCertificates(certificates: Certificates): void {
+    this.#clientPorts?.setCertificates(certificates);
+    for (const node of this.#nodes) node.setCertificates(certificates);
   }
 
   /** @internal The delay of a healthy link between two nodes, which `demo --slow` sets. It is not part of the public API. */

@@ -5,6 +5,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
+import type { Certificates } from '../net/tls.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
@@ -102,6 +103,8 @@ export interface WorkerControl {
    * this node may not have applied yet.
    */
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
+  /** Replaces the certificates of the client port. */
+  setCertificates(certificates: Certificates): void;
   /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
   applySharedState(): void;
   /** Stops the node cleanly, which ends pending requests and closes ports and files. */

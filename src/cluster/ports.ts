@@ -3,6 +3,7 @@ import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
 import { type PortReservation, canListenOn, reservePort } from '../net/listen.ts';
+import type { Certificates } from '../net/tls.ts';
 import type { ClientPortOptions } from './api.ts';
 import type { ClientPortSettings } from './control.ts';
 
@@ -26,7 +27,7 @@ type ResolvedOptions = ClientPortOptions &
 export class ClientPorts {
   /** Explains why the ports differ from those requested. It is empty if they do not. */
   readonly notice: string;
-  readonly #options: ResolvedOptions;
+  #options: ResolvedOptions;
   readonly #ports: Map<number, ClientPortSettings> = new Map();
   readonly #reservations: Map<number, PortReservation> = new Map();
 
@@ -66,7 +67,12 @@ export class ClientPorts {
   get(id: number): ClientPortSettings | undefined {
     const settings = this.#ports.get(id);
     const clientAddresses = new Map(Array.from(this.#ports, ([each, { clientAddress }]) => [each, clientAddress]));
-    return settings && { ...settings, clientAddresses };
+    return settings && { ...settings, ...omitUndefined({ tls: this.#options.tls }), clientAddresses };
+  }
+
+  /** Replaces the certificates for the nodes that are created from now on. */
+  setCertificates(tls: Certificates): void {
+    this.#options = { ...this.#options, tls };
   }
 
   /** Reserves the port of an added node. If that port is taken, it reserves any free port and returns a notice for the user. */
@@ -95,7 +101,7 @@ export class ClientPorts {
   }
 
   async #reservePort(id: number, preferredPort: number): Promise<ListenError | undefined> {
-    const { host, forward, connectionsPerAddress, tls } = this.#options;
+    const { host, forward, connectionsPerAddress } = this.#options;
     let reservation: PortReservation;
     try {
       reservation = await reservePort({ host, port: preferredPort });
@@ -110,7 +116,7 @@ export class ClientPorts {
     // The `probes` option is the address at which node 1 serves health checks and metrics. The other nodes use the next ports.
     const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');
     const probeAddress = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
-    this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, tls, probes: probeAddress }) });
+    this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, probes: probeAddress }) });
     return undefined;
   }
 }

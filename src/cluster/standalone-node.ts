@@ -4,6 +4,7 @@ import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
+import type { Certificates } from '../net/tls.ts';
 import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import type { WorkerReport } from './driver.ts';
@@ -53,6 +54,8 @@ export interface StandaloneNode {
   stop(): Promise<void>;
   /** Resolves with a description of the reason if the node dies or its disk fails permanently. */
   readonly exited: Promise<string>;
+  /** Replaces the certificates of the client port. */
+  setCertificates(certificates: Certificates): void;
   /** Calls `listener` with every event since the start. Returns a function that unsubscribes. */
   onEvent(listener: (event: ClusterEvent) => void): () => void;
 }
@@ -104,6 +107,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       events.end();
     },
     exited,
+    setCertificates: (certificates) => node.setCertificates(certificates),
     onEvent: (listener) => events.listen(listener),
   };
 }

@@ -1,6 +1,4 @@
-/**
- * Warns before a certificate expires. A node reads its certificate only at startup, and clients reject an expired certificate.
- */
+/** Warns before a certificate expires, because clients reject an expired one. */
 import { X509Certificate } from 'node:crypto';
 import type { Certificates } from './tls.ts';
 
@@ -19,5 +17,5 @@ export function describeCertExpiry({ cert }: Certificates, epochMs: number): str
   if (epochMs < expiryMs - Math.min(WARNING_PERIOD_MS, (expiryMs - Date.parse(validFrom)) / 5)) return undefined;
   const expiryTime = new Date(expiryMs).toISOString();
   const state = epochMs < expiryMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
-  return `Its certificate for clients ${state}: renew it, and start the node again`;
+  return `Its certificate for clients ${state}: renew it`;
 }

@@ -27,6 +27,11 @@ export class Handshaker {
     this.#server.on('tlsClientError', () => undefined);
   }
 
+  /** Uses other certificates in later handshakes. If clients must present a certificate, they must include `ca`. */
+  setCertificates(certificates: Certificates): void {
+    this.#server.setSecureContext(certificates);
+  }
+
   /**
    * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `onSecure` is not
    * called.

@@ -138,6 +138,11 @@ export class NodeServer {
     return this.#closePromise;
   }
 
+  /** Replaces {@link ServerSettings.tls} for new connections. Open connections are not affected. */
+  setCertificates(certificates: Certificates): void {
+    this.#host.handshaker?.setCertificates(certificates);
+  }
+
   /** Ends the connections as the crash of a process would. Those that control the test server stay open. */
   disconnectClients(): void {
     for (const connection of this.#connections.keys()) if (!connection.hasSentScript) connection.destroy();

@@ -103,7 +103,7 @@ test('a server warns about an expired certificate at startup, and reports the pr
   onTestFinished(async () => void (await server.stop()));
   const [, address = ''] = await server.waitForOutput(/ -e (\S+) --ca CA/);
   const problem = 'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
-  expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
+  expect(server.err).toContain(`Warning: ${problem}: renew it`);
   // The request skips certificate verification, as Prometheus can be configured to do.
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const options = { rejectUnauthorized: false, agent: false };

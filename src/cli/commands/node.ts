@@ -17,6 +17,7 @@ import {
   parseProbeAddress,
 } from '../addresses.ts';
 import type { Args } from '../args.ts';
+import { followCertificates } from '../certificate-renewal.ts';
 import { SERVER_TLS_OPTIONS, readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
 import type { CliCommand, Context } from '../command.ts';
 import { JSON_EVENT_OPTIONS, printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
@@ -253,6 +254,7 @@ async function runNode(
   const node = await awaitStart(startStandaloneNode(nodeOptions));
   try {
     printWarnings(node, startedMs, err);
+    void followCertificates(args, nodeOptions.tls, node, err);
     if (args.has('json')) {
       out.json({ event: 'ready', id, addr, client: clientAddr });
     } else {

@@ -6,6 +6,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
 import { computeHeapQuota } from '../../cluster/heap-quota.ts';
+import type { Certificates } from '../../net/tls.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
 import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';
@@ -75,6 +76,11 @@ export class TestServer {
   private constructor(cluster: VirtualCluster, options: TestServerOptions) {
     this.cluster = cluster;
     this.#executor = new TestExecutor(cluster, { ...options, isTimeStopped: options.isTimeStopped === true });
+  }
+
+  /** Replaces the certificates at all addresses that use TLS. */
+  setCertificates(certificates: Certificates): void {
+    for (const server of this.#servers) server.setCertificates(certificates);
   }
 
   /** Executes a script. If any line cannot be parsed, no line is executed. Never rejects. */

@@ -1,0 +1,79 @@
+/**
+ * Follows the files of `--cert` and `--key`, so that a renewed certificate is served without a restart. The files are read by
+ * their names at intervals, because a watch on a file would miss a swapped symbolic link, as in a Kubernetes secret.
+ */
+import { statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { getErrorMessage } from '../lib/errors.ts';
+import { type Certificates, checkCertificates } from '../net/tls.ts';
+import type { Args } from './args.ts';
+import { warnAboutCertExpiry } from './certificates.ts';
+import type { CliOutput } from './output.ts';
+
+const POLL_INTERVAL_MS = 500;
+
+interface TlsServer {
+  setCertificates(certificates: Certificates): void;
+}
+
+/** What the files held at one moment, or why they could not be read. */
+type Reading = Certificates | { readonly problem: string };
+
+/**
+ * Gives `server` each new matching pair of certificate and key. The authority of the clients stays the one in `initial`.
+ * The polling does not keep the process alive, and ends with it.
+ *
+ * @param initial the certificates with which the server has started, or undefined if it does not use TLS
+ */
+export async function followCertificates(
+  args: Args,
+  initial: Certificates | undefined,
+  server: TlsServer,
+  err: CliOutput,
+): Promise<void> {
+  const certPath = args.text('cert') ?? '';
+  const keyPath = args.text('key') ?? '';
+  if (initial === undefined || isPipe(certPath) || isPipe(keyPath)) return;
+
+  let previous: Reading = initial;
+  let handled: Reading = initial;
+  for (;;) {
+    await sleep(POLL_INTERVAL_MS, undefined, { ref: false });
+    const reading = await readPair(certPath, keyPath, initial);
+
+    // A renewal writes one file after the other, so the files count only once they have stopped changing.
+    const isSettled = isDeepStrictEqual(reading, previous);
+    previous = reading;
+    if (!isSettled || isDeepStrictEqual(reading, handled)) continue;
+
+    handled = reading;
+    try {
+      if ('problem' in reading) throw new Error(reading.problem);
+      checkCertificates(reading);
+      server.setCertificates(reading);
+      err.line(`Loaded the certificate in ${certPath}`);
+      warnAboutCertExpiry(reading, err);
+    } catch (error) {
+      err.line(`Warning: the previous certificate stays in use. ${getErrorMessage(error)} (${certPath}, ${keyPath})`);
+    }
+  }
+}
+
+async function readPair(certPath: string, keyPath: string, initial: Certificates): Promise<Reading> {
+  try {
+    return { ...initial, cert: await readFile(certPath, 'utf8'), key: await readFile(keyPath, 'utf8') };
+  } catch (error) {
+    return { problem: getErrorMessage(error) };
+  }
+}
+
+/** A pipe, as from `--key <(command)`, can be read only once. */
+function isPipe(path: string): boolean {
+  try {
+    return statSync(path).isFIFO();
+  } catch {
+    return false; // The first poll reports the error.
+  }
+}
