@@ -11,8 +11,10 @@ import {
   fchmodSync,
   fchownSync,
   fsyncSync,
+  lstatSync,
   openSync,
   readlinkSync,
+  realpathSync,
   statSync,
   writeSync,
 } from 'node:fs';
@@ -48,27 +50,72 @@ interface OutputFile {
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('The file name is empty');
   if (STDOUT_PATHS.has(path)) return openStandardOutput(context);
+
+  const target = resolveLinks(path);
   const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
   // A path below /dev or /proc may lead to a regular file that is already open, so that file must not be replaced. For example,
   // the shell may have redirected /dev/stderr to a file.
-  const shouldReplace = stats === undefined || (stats.isFile() && !/^\/(?:dev|proc)\//.test(path));
-  if (!shouldReplace) return new StreamFile(path, context, signal);
-  if (stats !== undefined) wrapSystemCall('write', path, () => accessSync(path, constants.W_OK));
-  return new AtomicFile(resolveLinks(path), stats, context);
+  const shouldReplace = stats === undefined || (stats.isFile() && !/^\/(?:dev(?!\/shm\/)|proc)\//.test(path));
+  if (!shouldReplace) {
+    rejectIfPlanted(target, stats);
+    return new StreamFile(path, context, signal);
+  }
+
+  // The new file inherits the owner and the mode of the old one, unless a stranger has chosen them.
+  const oldStats = lstatSync(target, { throwIfNoEntry: false });
+  if (oldStats === undefined || isPlanted(target, oldStats)) return new AtomicFile(target, undefined, context);
+  wrapSystemCall('write', path, () => accessSync(path, constants.W_OK));
+  return new AtomicFile(target, oldStats, context);
 }
 
-/** Follows all symbolic links to a file or directory, which need not exist. */
+/**
+ * Follows all symbolic links to a file or directory, which need not exist.
+ *
+ * @throws CommandError if another user has put one of the links into a shared directory
+ */
 export function resolveLinks(path: string): string {
   let target = path;
   for (let linkCount = 0; linkCount < SYMLINKS_MAX; linkCount++) {
-    try {
-      const next = readlinkSync(target);
-      target = isAbsolute(next) ? next : join(dirname(target), next);
-    } catch {
-      return target; // The path is not a symbolic link.
-    }
+    for (let parent = dirname(target); parent !== dirname(parent); parent = dirname(parent)) readTrustedLink(parent);
+
+    const next = readTrustedLink(target);
+    if (next === undefined) break;
+    target = isAbsolute(next) ? next : join(dirname(target), next);
   }
   return target;
+}
+
+/** Returns the target of a symbolic link, or undefined if `path` is none. Throws if the link {@link isPlanted}. */
+function readTrustedLink(path: string): string | undefined {
+  let stats: Stats;
+  try {
+    stats = lstatSync(path);
+  } catch {
+    return undefined; // If the error matters, it occurs again when the path is used.
+  }
+
+  if (!stats.isSymbolicLink()) return undefined;
+  rejectIfPlanted(path, stats);
+  return readlinkSync(path);
+}
+
+/**
+ * Whether another user may have created `path` in order to receive our data: that user owns it, and it lies in a directory that
+ * several users can write to, or in a directory that this user has created there.
+ */
+function isPlanted(path: string, { uid }: Stats): boolean {
+  if (uid === 0 || uid === process.geteuid?.()) return false;
+
+  let parent = realpathSync(dirname(path));
+  while (statSync(parent).uid === uid && parent !== dirname(parent)) parent = dirname(parent);
+  return (statSync(parent).mode & (constants.S_IWGRP | constants.S_IWOTH)) !== 0;
+}
+
+/** @throws CommandError if `path` {@link isPlanted} */
+export function rejectIfPlanted(path: string, stats: Stats): void {
+  if (!isPlanted(path, stats)) return;
+  const reason = 'it belongs to another user, and is in a shared directory; choose another name';
+  throw new CommandError('storage_failed', `Cannot use "${path}": ${reason}`);
 }
 
 /**

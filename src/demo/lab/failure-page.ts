@@ -1,5 +1,5 @@
 /** Writes the HTML page in which a student steps through a failing run. */
-import { writeFileSync } from 'node:fs';
+import { lstatSync, writeFileSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -52,7 +52,10 @@ export async function writeFailurePage(failure: Failure, sourcePath: string): Pr
   const page = await readFile(resolvePackageFile('#page'), 'utf8');
   const attribute = serializeFailure(failure).replaceAll(/["&<]/g, (character) => `&#${character.charCodeAt(0)};`);
   const html = page.replace(ROOT_TAG, () => `${FAILURE_MARKER}${attribute}"`);
-  retryWhileHeld(() => writeFileSync(path, html));
+
+  // The page is always a new file, because in a shared directory its name may be another user's link.
+  if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === false) removePath(path);
+  retryWhileHeld(() => writeFileSync(path, html, { flag: 'wx' }));
   return pathToFileURL(path).href;
 }
 

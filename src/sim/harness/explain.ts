@@ -1,5 +1,5 @@
 /** Explains a failure: finds the fewest faults that lead to it, lists the events, and saves the run for a replay. */
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { types } from 'node:util';
@@ -108,11 +108,18 @@ export function formatResourceList(resourceLocations: ReadonlySet<string>): stri
 
 /** Writes a file to a folder that is not under version control, and returns its path. */
 function saveReplayFile(name: string, text: string): string {
-  const folder = existsSync('node_modules') ? join('node_modules', '.cache') : tmpdir();
-  const path = join(folder, 'oxide-kv', name);
-  mkdirSync(join(folder, 'oxide-kv'), { recursive: true });
+  const path = join(makeReplayFolder(), name);
   writeFileSync(path, `${text}\n`);
   return path;
+}
+
+function makeReplayFolder(): string {
+  // All users share the temporary directory, so a fixed name there may belong to somebody else.
+  if (!existsSync('node_modules')) return mkdtempSync(join(tmpdir(), 'oxide-kv-replay-'));
+
+  const folder = join('node_modules', '.cache', 'oxide-kv');
+  mkdirSync(folder, { recursive: true });
+  return folder;
 }
 
 /**
