@@ -119,7 +119,7 @@ export function rejectIfPlanted(path: string, stats: Stats): void {
 }
 
 /**
- * Removes an incomplete file or directory when the process exits, even after a second Ctrl-C. Returns a function that does the
+ * Removes an incomplete file when the process exits, even after a second Ctrl-C. Returns a function that does the
  * removal immediately.
  */
 export function removeOnExit(path: string): () => void {

@@ -1,9 +1,9 @@
 /** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
-import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { ClusterMetadata } from '../cluster/cluster-metadata.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
-import { NodeFileSystem, removeEmptyDirectory, renamePath } from '../storage/fs.ts';
+import { NodeFileSystem } from '../storage/fs.ts';
 import type { ReadProgress } from './offline/report.ts';
 import { BackupRestorer } from './offline/restore.ts';
 import type { Args } from './args.ts';
@@ -11,8 +11,9 @@ import type { Context, StopSignal } from './command.ts';
 import { parseClusterName, parseEngine } from './engine-option.ts';
 import { CommandError, EXIT, UsageError } from './failure.ts';
 import { readIfStream } from './input-file.ts';
-import { resolveLinks, openOutput, removeOnExit } from './output-file.ts';
+import { resolveLinks, openOutput } from './output-file.ts';
 import { ProgressLine, formatProgressBar } from './progress.ts';
+import { checkRestoreDirectory, fillRestoreDirectory } from './restore-directory.ts';
 import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } from './store.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
@@ -81,18 +82,13 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   const nodes = args.integer('nodes', { min: 1, max: 9 }, DEFAULT_NODE_COUNT);
   const { engine = 'memory' } = parseEngine(args);
   const name = parseClusterName(args);
-  const isOccupied = (): boolean =>
-    existsSync(directory) && (!statSync(directory).isDirectory() || readdirSync(directory).length > 0);
-  const occupiedMessage = `Cannot restore to "${directory}": it exists, and is not an empty directory`;
-  if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
+  checkRestoreDirectory(directory);
+
   const path = args.positional(1);
   const pipedBytes = await readIfStream(path, 'restore', context);
   if (pipedBytes === undefined) checkClock(path);
   const restorer = new BackupRestorer(pipedBytes === undefined ? realpathSync(path) : path, undefined, pipedBytes);
   const signal = context.watchSignals();
-  // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
-  const temporaryDirectory = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
-  const removeTemporaryDirectory = removeOnExit(temporaryDirectory);
   const progress = new ProgressLine(context, args);
   let doneBytes = 0;
   const showProgress = ({ bytes: stepBytes, file }: ReadProgress): void => {
@@ -101,26 +97,25 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   };
   try {
     const summary = await runInterruptibly(restorer.verify(), signal, showProgress);
-    const identity = ClusterMetadata.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
-    const epochMs = Date.now();
-    for (const nodeId of identity.initialMembers) {
-      const work = restorer.restore({
-        directory: identity.getNodeDirectory(nodeId),
-        nodeId,
-        initialMembers: identity.initialMembers,
-        cluster: identity.clusterName,
-        engine,
-        epochMs,
-        createDirectoryId: () => crypto.randomUUID(),
-      });
-      await runInterruptibly(work, signal, showProgress);
-    }
-    // The check is repeated because a store may have been started there in the meantime.
-    if (isOccupied()) throw new CommandError('bad_request', occupiedMessage);
-    if (existsSync(directory)) removeEmptyDirectory(directory);
-    renamePath(temporaryDirectory, directory);
+    const clusterName = await fillRestoreDirectory(directory, async (staging) => {
+      const identity = ClusterMetadata.open(new NodeFileSystem(), staging, nodes, engine, name);
+      const epochMs = Date.now();
+      for (const nodeId of identity.initialMembers) {
+        const work = restorer.restore({
+          directory: identity.getNodeDirectory(nodeId),
+          nodeId,
+          initialMembers: identity.initialMembers,
+          cluster: identity.clusterName,
+          engine,
+          epochMs,
+          createDirectoryId: () => crypto.randomUUID(),
+        });
+        await runInterruptibly(work, signal, showProgress);
+      }
+      return identity.clusterName;
+    });
+
     progress.clear();
-    const { clusterName } = identity;
     if (args.has('json'))
       context.out.json({ ok: true, data: directory, cluster: clusterName, nodes, engine, ...summary });
     else printRestoreSummary(context, { directory, cluster: clusterName, nodes, engine, ...summary });
@@ -133,7 +128,6 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   } finally {
     progress.clear();
     restorer.close();
-    removeTemporaryDirectory();
     signal.release();
   }
 }

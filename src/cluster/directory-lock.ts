@@ -18,7 +18,7 @@ import type { Server } from 'node:net';
 import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
-import { join } from 'node:path';
+import { join, basename, dirname, resolve } from 'node:path';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
@@ -46,6 +46,8 @@ const NO_SOCKET_MOUNT_ID = 'file';
 const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'EINVAL', 'ENOSYS']);
 const LOCK_NAME_PATTERN = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([\w.-]+)$/;
 const HOST_CHARACTERS_MAX = 40;
+/** A directory contains a folder of this name from the start of a restore until it is complete. */
+export const RESTORE_STAGING_NAME = 'restore-incomplete';
 
 /** A process that uses a data directory. */
 export interface LockHolder {
@@ -104,12 +106,20 @@ export class DirectoryLock {
    */
   static async take(directory: string, onRestored: () => void = () => undefined): Promise<DirectoryLock> {
     rejectOtherFormat(fs, directory);
+    rejectIncompleteRestore(directory);
     fs.makeDirectory(directory);
     return new DirectoryLock(directory, await contendForLock(directory), onRestored);
   }
 
+  /** Locks a directory like {@link take}, even if an earlier restore into it was interrupted. */
+  static async takeForRestore(directory: string): Promise<DirectoryLock> {
+    fs.makeDirectory(directory);
+    return new DirectoryLock(directory, await contendForLock(directory), () => undefined);
+  }
+
   /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
   static async takeNodeDirectory(directory: string, onRestored?: () => void): Promise<DirectoryLock> {
+    rejectIncompleteRestore(directory);
     if (fs.exists(directory)) checkIsDataDirectory(fs, directory);
     return DirectoryLock.take(directory, onRestored);
   }
@@ -145,6 +155,16 @@ export class DirectoryLock {
     this.#claim = claim;
     this.#onRestored();
   }
+}
+
+/** Rejects the target of an unfinished restore, the directories of its nodes, and everything in its staging folder. */
+function rejectIncompleteRestore(directory: string): void {
+  const parent = dirname(resolve(directory));
+  const hasStaging = [directory, parent].some((path) => existsSync(`${path}/${RESTORE_STAGING_NAME}`));
+  if (!hasStaging && basename(parent) !== RESTORE_STAGING_NAME) return;
+
+  const remedy = 'if it was interrupted, run "oxide-kv snapshot restore" again';
+  throw new StorageError(`Cannot open data directory "${directory}": its restore is not complete; ${remedy}`);
 }
 
 /** Locks an existing directory. @throws StorageError */

@@ -115,11 +115,16 @@ function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): voi
   }
 }
 
+/** Whether a directory with an entry of this name still counts as empty. */
+export function isIgnoredInNewDirectory(name: string): boolean {
+  return IGNORED_NAMES.has(name) || name.startsWith(LOCK_PREFIX);
+}
+
 /** Rejects a directory that has other files but no `node.json`, since it is not a data directory. */
 export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
-  const foreignName = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));
+  const foreignName = names.find((name) => !isIgnoredInNewDirectory(name));
   if (foreignName === undefined) return;
   // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have passed
   // that parent by mistake.

@@ -1,0 +1,57 @@
+/** A restore works in place, and an interrupted one leaves nothing that starts as a store. */
+import { cpSync, mkdirSync, readdirSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { DirectoryLock, RESTORE_STAGING_NAME } from '../../src/cluster/directory-lock.ts';
+import { Cluster } from '../../src/index.ts';
+import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { temporaryDirectory } from '../cluster/support.ts';
+import { readKeyValues } from '../fixtures/copy.ts';
+import { backupFile, runCommand, useBackup } from './snapshot-suite.ts';
+
+useBackup();
+
+async function expectRestore(directory: string): Promise<void> {
+  const result = await runCommand(['snapshot', 'restore', backupFile, '--data', directory, '--nodes', '2']);
+  expect(result).toMatchObject({ code: 0, err: '' });
+  expect(await readKeyValues(join(directory, 'node-2'))).toContainEqual({ key: 'color', value: 'blue' });
+}
+
+test('a restore neither replaces its directory nor writes to the parent, and keeps lost+found', async () => {
+  const volume = join(temporaryDirectory(), 'volume');
+  mkdirSync(join(volume, 'lost+found'), { recursive: true });
+  const describeMountPoint = (): readonly number[] => [statSync(volume).ino, statSync(dirname(volume)).mtimeMs];
+  const before = describeMountPoint();
+
+  await expectRestore(volume);
+  expect(describeMountPoint()).toEqual(before);
+  expect(readdirSync(volume).toSorted()).toEqual(['cluster.json', 'lost+found', 'node-1', 'node-2']);
+});
+
+test('a restore that is killed after any rename starts nowhere, and can be repeated', async () => {
+  const directory = temporaryDirectory();
+  const remains: string[] = [];
+  const fs = new NodeFileSystem();
+  const rename = fs.rename.bind(fs);
+  const spy = vi.spyOn(NodeFileSystem.prototype, 'rename').mockImplementation((from, to) => {
+    rename(from, to);
+    // The lock is taken before the restore has written anything.
+    if (to.includes('LOCK.')) return;
+
+    const copy = temporaryDirectory();
+    cpSync(directory, copy, { recursive: true, filter: (path) => !path.includes('LOCK.') });
+    remains.push(copy);
+  });
+  onTestFinished(() => spy.mockRestore());
+  await expectRestore(directory);
+  spy.mockRestore();
+
+  expect(remains.length).toBeGreaterThan(5);
+  for (const copy of remains) {
+    for (const dataDir of [copy, join(copy, RESTORE_STAGING_NAME)]) {
+      await expect(Cluster.start({ dataDir })).rejects.toThrow('restore is not complete');
+      await expect(DirectoryLock.takeNodeDirectory(join(dataDir, 'node-1'))).rejects.toThrow('restore is not complete');
+    }
+    await expectRestore(copy);
+  }
+});
