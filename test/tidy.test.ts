@@ -159,6 +159,10 @@ describe('the sources and the documentation', () => {
     expect(new Set(names)).toEqual(new Set([`oxide-kv-${version}.tgz`]));
   });
 
+  test('never let npx download a package that is named like our second executable', () => {
+    expect(findLines(/npx(?:\.cmd)? (?:-y |--yes )?oxide-etcd/, texts)).toEqual([]);
+  });
+
   test('link to files and headings that exist', () => {
     const links = markdownPaths.flatMap((page) =>
       Array.from(read(page).matchAll(/\]\((?!https?:)([^)]+)\)/g), ([, link = '']) => {

@@ -12,10 +12,6 @@ jobs:
   package:
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    permissions:
-      contents: read
-      # npm shows from which commit the package was built.
-      id-token: write
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
@@ -28,12 +24,12 @@ jobs:
         run: |
           npm pkg set repository.type=git "repository.url=git+https://github.com/$GITHUB_REPOSITORY.git"
           npm pkg set "homepage=https://$GITHUB_REPOSITORY_OWNER.github.io/${GITHUB_REPOSITORY#*/}/"
-      - name: Publish the package
-        run: |
-          npm config set "$(npm config get registry | cut -d : -f 2):_authToken" "$NPM_TOKEN"
-          npm publish --provenance --access public
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+      - run: npm pack
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package
+          path: oxide-kv-*.tgz
+          if-no-files-found: error
       - name: The page, which is a single file
         run: |
           mkdir site
@@ -43,8 +39,28 @@ jobs:
         with:
           path: site
 
-  site:
+  # Only this job has the token. It checks nothing out and installs nothing, so no dependency or test can read it.
+  publish:
     needs: package
+    runs-on: ubuntu-latest
+    permissions:
+      # npm shows from which commit the package was built.
+      id-token: write
+    steps:
+      - uses: actions/setup-node@v4
+        with:
+          node-version: '24'
+      - uses: actions/download-artifact@v4
+        with:
+          name: package
+      - run: |
+          npm config set "$(npm config get registry | cut -d : -f 2):_authToken" "$NPM_TOKEN"
+          npm publish ./oxide-kv-*.tgz --ignore-scripts --provenance --access public
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+  site:
+    needs: publish
     runs-on: ubuntu-latest
     permissions:
       pages: write
