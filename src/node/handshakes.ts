@@ -201,6 +201,12 @@ export class Handshakes {
     return this.#peers.get(id)?.hello;
   }
 
+  /** Returns the client address that a member has last announced, even if that was before this node started. */
+  getRecordedClientAddress(id: NodeId): string | undefined {
+    const addedAtIndex = this.#peers.get(id)?.addedAtIndex;
+    return addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(id, addedAtIndex)?.clientAddress;
+  }
+
   /** The time at which the next hello is due, or Infinity if none is. */
   get deadlineMs(): number {
     let deadlineMs = Infinity;
@@ -392,8 +398,14 @@ export class Handshakes {
     if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
     const { dataDirectoryId } = hello;
     const bootId = getCurrentBootId(hello);
-    const presentedDirectory = { addedAtIndex: peer.addedAtIndex, dataDirectoryId, ...bootId };
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
+    // A node may send its first hello before it has opened its client port.
+    const clientAddress = hello.clientAddress === '' ? recordedDirectory?.clientAddress : hello.clientAddress;
+    const presentedDirectory = { addedAtIndex: peer.addedAtIndex, dataDirectoryId, ...bootId, clientAddress };
+    const hasChanged =
+      recordedDirectory?.runId !== bootId.runId ||
+      recordedDirectory.progressCounter !== bootId.progressCounter ||
+      recordedDirectory.clientAddress !== clientAddress;
     // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped voter lacks
     // that record, so it is recognized even on its first connection.
     const isWiped =
@@ -410,8 +422,7 @@ export class Handshakes {
     else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.dataDirectoryId, dataDirectoryId))
       return this.#describeWiped(from);
     else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
-    else if (recordedDirectory.runId !== bootId.runId || recordedDirectory.progressCounter !== bootId.progressCounter)
-      this.#peerStore.updateBootId(from, presentedDirectory);
+    else if (hasChanged) this.#peerStore.update(from, presentedDirectory);
     if (recordedDirectory?.runId !== bootId.runId) peer.failureReason = '';
     return undefined;
   }

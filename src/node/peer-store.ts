@@ -1,14 +1,15 @@
 /**
  * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
- * each member, it also records the id of the member's data directory at first contact, and the member's newest boot id.
+ * each member, it also records the id of the member's data directory at first contact, the member's newest boot id, and
+ * its client address.
  *
- *   {"format":6,"initialMembers":[1,2,3],"peers":[
+ *   {"format":7,"initialMembers":[1,2,3],"peers":[
  *     {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
  */
 import type { BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
 import { StorageError } from '../lib/errors.ts';
-import { type Validator, expectList, expectNatural, expectFields, expectText } from '../lib/validate.ts';
+import { type Validator, allowMissing, expectList, expectNatural, expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../storage/checksummed-json.ts';
 
@@ -21,6 +22,8 @@ interface DirectoryIdentity extends BootId {
   readonly addedAtIndex: LogIndex;
   /** A wiped directory gets a new id. */
   readonly dataDirectoryId: string;
+  /** The member list names this address while the member is down. A member without a client port has none. */
+  readonly clientAddress?: string | undefined;
 }
 
 export const PEERS_FILE_VALIDATOR: Validator<{
@@ -36,6 +39,7 @@ export const PEERS_FILE_VALIDATOR: Validator<{
       bootCount: expectNatural(1),
       progressCounter: expectNatural(),
       runId: expectNatural(),
+      clientAddress: allowMissing(expectText()),
     }),
     PEERS_MAX,
   ),
@@ -91,8 +95,8 @@ export class PeerStore {
     }
   }
 
-  /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
-  updateBootId(id: NodeId, identity: DirectoryIdentity): void {
+  /** Updates the boot id and address of a member. If a resource is exhausted, the update stays in memory until the next write. */
+  update(id: NodeId, identity: DirectoryIdentity): void {
     this.#identities.set(id, identity);
     try {
       this.#write();

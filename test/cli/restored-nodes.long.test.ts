@@ -7,7 +7,7 @@ import { CliProcess } from './processes.ts';
 
 // `status` needs these addresses to recognize the members on other machines that accept only local clients.
 test('the status of a restored node has the peer address of every member', async () => {
-  const backup = copyFixture('format-6-backup.db');
+  const backup = copyFixture('format-7-backup.db');
   const data = `${backup}.restored`;
   await runInProcess(['snapshot', 'restore', backup, '--data', data, '--nodes', '2', '--cluster', 'blue']);
   const basePort = await findFreePorts(4);

@@ -76,3 +76,16 @@ describe('handshakes in a cluster', () => {
     expect(extractValue(network.submitAndWait(remainingNodes[0] ?? 0, createGetRequest('a')))).toBe('1');
   });
 });
+
+test('a restarted node still lists the last client address of a member that is down', () => {
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+  cluster.runUntilElected();
+  for (const address of ['old:9001', 'new:9001']) {
+    cluster.host(3).runningNode.setClientAddress(address);
+    cluster.run(cluster.nowMs + 500);
+  }
+
+  for (const id of [1, 2, 3]) cluster.cutPower(id);
+  cluster.start(1);
+  expect(cluster.host(1).runningNode.status().members.at(-1)).toMatchObject({ id: 3, client: 'new:9001' });
+});
