@@ -41,7 +41,7 @@ export const PAGES: readonly string[] = [
  * @throws if there is no such block, because the test of a missing example would pass without running anything
  */
 export function findCodeBlocks(tag: string, page = PAGES.join('\n')): readonly string[] {
-  const pattern = new RegExp(`^\`\`\`\\w+ ${tag}\\n(.*?)^\`\`\`$`, 'gms');
+  const pattern = new RegExp(`^ *\`\`\`\\w+ ${tag}\\n(.*?)^ *\`\`\`$`, 'gms');
   const blocks = Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
   if (blocks.length === 0) throw new Error(`No code block has the tag "${tag}"`);
   return blocks;

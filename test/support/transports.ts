@@ -37,20 +37,7 @@ function createEtcdTransport(): NamedTransport {
   let etcdProcess: CliProcess | undefined;
   const start = async (): Promise<string> => {
     const port = await findFreePorts(2);
-    const [client, peer] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
-    const options = {
-      'data-dir': directory,
-      'log-level': 'error',
-      'listen-client-urls': client,
-      'advertise-client-urls': client,
-      'listen-peer-urls': peer,
-      'initial-advertise-peer-urls': peer,
-      'initial-cluster': `default=${peer}`,
-    };
-    etcdProcess = new CliProcess(
-      Object.entries(options).map(([name, value]) => `--${name}=${value}`),
-      { program: 'etcd' },
-    );
+    etcdProcess = startEtcd(directory, port);
     return `etcd://127.0.0.1:${port}`;
   };
   afterAll(async () => {
@@ -58,4 +45,21 @@ function createEtcdTransport(): NamedTransport {
     rmSync(directory, { recursive: true, force: true });
   });
   return ['a real etcd', async () => connect(await (endpoint ??= start()))];
+}
+
+/** Starts a single-member etcd that serves clients on `port`, and peers on the next port. The caller must stop it. */
+export function startEtcd(directory: string, port: number): CliProcess {
+  const client = `http://127.0.0.1:${port}`;
+  const peer = `http://127.0.0.1:${port + 1}`;
+  const options = {
+    'data-dir': directory,
+    'log-level': 'error',
+    'listen-client-urls': client,
+    'advertise-client-urls': client,
+    'listen-peer-urls': peer,
+    'initial-advertise-peer-urls': peer,
+    'initial-cluster': `default=${peer}`,
+  };
+  const args = Object.entries(options).map(([name, value]) => `--${name}=${value}`);
+  return new CliProcess(args, { program: 'etcd' });
 }

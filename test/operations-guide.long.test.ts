@@ -1,0 +1,219 @@
+/** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
+import { readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { connect } from '../src/client/connect.ts';
+import { at } from '../src/lib/assert.ts';
+import { runInProcess } from './cli/fake-context.ts';
+import { BIN, CliProcess } from './cli/processes.ts';
+import { temporaryDirectory } from './cluster/support.ts';
+import { findFreePorts } from './support/ports.ts';
+import { findCodeBlocks, readPage } from './support/readme.ts';
+import { requireLinux, requirePrograms } from './support/requirements.ts';
+import { startEtcd } from './support/transports.ts';
+
+const GUIDE = readPage('src/node/README.md');
+
+/** The blocks that this file does not run, each with the reason. */
+const OTHER_BLOCKS = {
+  cli: 'guides.long.test.ts runs it',
+  status: 'guides.long.test.ts runs it',
+  'start-and-write': 'readme.long.test.ts runs it',
+  lsm: 'its dashboard needs a terminal; readme.test.ts runs that demo without one',
+};
+
+const HAS_ETCDUTL = requirePrograms('etcdutl').skip !== true;
+
+let folder: string;
+/** The first of 16 ports: 4 for the clients of the store, 4 for its peers, 2 for etcd, and the rest for a second store. */
+let firstPort: number;
+let storeAddress: string;
+let etcdAddress: string;
+
+beforeEach(async () => {
+  folder = temporaryDirectory();
+  firstPort = await findFreePorts(16);
+  storeAddress = `127.0.0.1:${firstPort}`;
+  etcdAddress = `127.0.0.1:${firstPort + 8}`;
+});
+
+/** Returns a block of the guide, with the addresses of this test and the executable of this build. */
+function readBlock(tag: string, servePort = firstPort): string {
+  return findCodeBlocks(tag, GUIDE)
+    .join('')
+    .replaceAll('\\\n', '')
+    .replaceAll('127.0.0.1:9001', storeAddress)
+    .replaceAll('127.0.0.1:2379', etcdAddress)
+    .replaceAll(/--addr 10\.0\.0\.(\d)/g, (text, id) => `--client-addr 127.0.0.1:${firstPort + Number(id) - 1} ${text}`)
+    .replaceAll(/10\.0\.0\.(\d):8001/g, (_, id) => `127.0.0.1:${firstPort + 3 + Number(id)}`)
+    .replaceAll('oxide-kv serve', `$& --client-port ${servePort}`)
+    .replaceAll('npx oxide-kv', `'${process.execPath}' '${BIN}'`);
+}
+
+function stopAfterTest(child: CliProcess): CliProcess {
+  onTestFinished(async () => void (await child.stop('SIGKILL')));
+  return child;
+}
+
+function startShell(script: string): CliProcess {
+  const options = { program: 'bash', cwd: folder, env: { OXIDE_KV_ENDPOINT: storeAddress } };
+  return stopAfterTest(new CliProcess(['-eo', 'pipefail', '-c', script], options));
+}
+
+/** Runs a script whose commands must all succeed, and returns its output. */
+async function runShell(script: string): Promise<string> {
+  const { exitStatus, out, err } = await startShell(script).finished;
+  expect(exitStatus, `${script}\n${out}${err}`).toBe(0);
+  return out;
+}
+
+/** Runs the lines of a block in order. Each server gets a terminal of its own, and is returned. */
+async function runWithServers(block: string): Promise<readonly CliProcess[]> {
+  const servers: CliProcess[] = [];
+  for (const line of block.trimEnd().split('\n')) {
+    if (/' (?:serve|node) /.test(line)) {
+      const server = startShell(`exec ${line}`);
+      await server.waitForOutput(/Ready: |for clients {2}/);
+      servers.push(server);
+    } else {
+      await runShell(line);
+    }
+  }
+  return servers;
+}
+
+async function runCommand(args: readonly string[], address: string, stdin = ''): Promise<string> {
+  const { code, out, err } = await runInProcess([...args, '-e', `etcd://${address}`], { stdin });
+  expect(code, err).toBe(0);
+  return out;
+}
+
+/** Returns the lines of an export, without the remaining times of the keys that expire. */
+async function readData(address: string): Promise<readonly string[]> {
+  const lines = await runCommand(['export', '-'], address);
+  return lines.replaceAll(/(?<="ttlMs"):\d+/g, '').match(/.+/g) ?? [];
+}
+
+/** Writes a binary value, an expiring key and `userCount` plain keys, and returns all data of the store. */
+async function fill(address: string, userCount = 20): Promise<readonly string[]> {
+  const users = Array.from({ length: userCount }, (_, i) => ({ key: `user/${i}`, value: `${i} of ${userCount}` }));
+  const records = [{ key: 'bytes', valueBase64: 'AP+A' }, { key: 'session', value: 'ann', ttlMs: 3_600_000 }, ...users];
+  await runCommand(['import', '-'], address, records.map((record) => `${JSON.stringify(record)}\n`).join(''));
+
+  const data = await readData(address);
+  expect(data.length).toBeGreaterThanOrEqual(records.length);
+  return data;
+}
+
+async function launchEtcd(): Promise<void> {
+  stopAfterTest(startEtcd(join(folder, 'etcd-data'), firstPort + 8));
+  await expect.poll(async () => (await fetch(`http://${etcdAddress}/health`)).ok).toBe(true);
+}
+
+async function deleteKeys(address: string, prefix: string): Promise<void> {
+  await using client = await connect(`etcd://${address}`);
+  await client.clear(prefix);
+}
+
+test('every block of the guide is run here, or listed with a reason', () => {
+  const source = readFileSync(import.meta.filename, 'utf8');
+  const runTags = Array.from(source.matchAll(/readBlock\('([\w-]+)'/g), (match) => at(match, 1));
+  const guideTags = Array.from(GUIDE.matchAll(/^ *```\w+ ?(.*)$/gm), (match) => at(match, 1));
+  expect(new Set(guideTags)).toEqual(new Set([...runTags, ...Object.keys(OTHER_BLOCKS)]));
+});
+
+test('a replaced machine and a fourth one get all data', requireLinux('bash'), async () => {
+  const machines = await runWithServers(readBlock('machines'));
+  const data = await fill(storeAddress);
+
+  await at(machines, 1).stop('SIGKILL');
+  rmSync(join(folder, `oxide-kv-node-127.0.0.1-${firstPort + 5}`), { recursive: true });
+  await runWithServers(readBlock('new-disk'));
+  await runWithServers(readBlock('fourth-machine'));
+
+  // Without the first machine, a majority needs both new ones. Each node reads from its own state.
+  await at(machines, 0).stop();
+  for (const id of [2, 4]) expect(await readData(`127.0.0.1:${firstPort + id - 1}`)).toEqual(data);
+});
+
+test('each client reaches a store with TLS', requireLinux('bash', 'openssl', 'etcdctl', 'curl'), async () => {
+  await runWithServers(readBlock('tls-server'));
+  expect(await runShell(readBlock('tls-clients'))).toBe('OK, revision 2\ngreeting\nhello\nok\n');
+});
+
+describe('with one machine', requireLinux('bash', 'curl', 'etcd', 'etcdctl'), () => {
+  async function startStore(): Promise<readonly string[]> {
+    await runWithServers(readBlock('serve'));
+    return await fill(storeAddress);
+  }
+
+  test('the probes pass, and an import brings back what was exported', async () => {
+    const data = await startStore();
+    expect((await runShell(readBlock('probes'))).match(/200 OK/g)).toHaveLength(2);
+    expect(await runShell(readBlock('metrics'))).toMatch(/^oxide_kv_requests_total\{/m);
+
+    const [exportLine = '', ...otherLines] = readBlock('export').split('\n');
+    await runShell(exportLine);
+    await deleteKeys(storeAddress, '');
+    await runShell(otherLines.join('\n'));
+
+    expect(await readData(storeAddress)).toEqual(data);
+    const users = gunzipSync(readFileSync(join(folder, 'users.jsonl.gz'))).toString();
+    expect(users.trimEnd().split('\n')).toEqual(data.filter((line) => line.includes('user/')));
+  });
+
+  test('a backup restores all data, here and in etcd', async () => {
+    const data = await startStore();
+    await runWithServers(readBlock('backup', firstPort + 10));
+    expect(await readData(`127.0.0.1:${firstPort + 10}`)).toEqual(data);
+
+    // The guide gives this replacement for etcd 3.4.
+    await runShell(readBlock('backup-for-etcd').replace('etcdutl', HAS_ETCDUTL ? 'etcdutl' : 'etcdctl'));
+    await launchEtcd();
+    expect(await readData(etcdAddress)).toEqual(data);
+  });
+
+  test('a move to etcd and back copies all data, also if the mirror is restarted', async () => {
+    const firstData = await startStore();
+    await launchEtcd();
+    const away = readBlock('move-addresses');
+    await finishMove(away, await startMirror(away, etcdAddress));
+    expect(await readData(etcdAddress)).toEqual(firstData);
+
+    // The new store is emptied as the guide says, and has some keys again when the second mirror begins.
+    const secondData = await fill(etcdAddress, 1500);
+    const back = `OLD=${etcdAddress}\nNEW=${storeAddress}\n`;
+    await deleteKeys(storeAddress, '');
+    await (await startMirror(back, storeAddress)).stop('SIGKILL');
+    await finishMove(back, await startMirror(back, storeAddress));
+    expect(await readData(storeAddress)).toEqual(secondData);
+
+    // The comparison notices a key that only the new store has.
+    await deleteKeys(etcdAddress, 'user/1499');
+    const { out } = await startShell(back + readBlock('move-compare')).finished;
+    expect(out).toContain('user/1499');
+    expect(out).not.toContain('The stores are equal');
+  });
+});
+
+/** Starts the mirror, and waits until the new store has some of the keys. */
+async function startMirror(variables: string, newAddress: string): Promise<CliProcess> {
+  const mirror = startShell(`${variables}exec ${readBlock('move-mirror')}`);
+  await expect.poll(async () => (await readData(newAddress)).join()).toContain('user/');
+  return mirror;
+}
+
+/** Runs the steps in the second terminal. The mirror is frozen as soon as the wait ends, so that it cannot make up for an early end. */
+async function finishMove(variables: string, mirror: CliProcess): Promise<void> {
+  const steps = [
+    variables,
+    readBlock('move-wait'),
+    `kill -STOP ${mirror.child.pid}`,
+    readBlock('move-export'),
+    `kill -KILL ${mirror.child.pid}`,
+    readBlock('move-import'),
+    readBlock('move-compare'),
+  ];
+  expect(await runShell(steps.join('\n'))).toContain('The stores are equal');
+}
