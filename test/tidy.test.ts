@@ -54,6 +54,7 @@ const markdownPaths = [
   'README.md',
   'CHANGELOG.md',
   '.github/CONTRIBUTING.md',
+  '.github/SECURITY.md',
   ...paths.filter((path) => path.endsWith('.md')),
 ];
 
