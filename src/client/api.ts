@@ -14,8 +14,8 @@ export interface ClientOptions {
 }
 
 /**
- * A key or a value, given as text (stored as UTF-8) or as bytes. A key may have up to 64 KiB, and a whole request up to 1.5 MiB.
- * Reads return each value in a `Buffer` with its own memory. The `…Text` methods return strings instead.
+ * A key or a value, given as text (stored as UTF-8) or as bytes. A key may have up to 16,383 bytes, and a whole request
+ * up to 1.5 MiB. Reads return each value in a `Buffer` with its own memory. The `…Text` methods return strings instead.
  */
 export type Data = string | Uint8Array;
 
@@ -113,7 +113,7 @@ export interface ClusterClient {
    * Sets a key. Without `ttlMs`, the key never expires, even if it had a time to live before.
    *
    * @returns the revision of this write, which {@link watch} accepts as `after`
-   * @throws OxideError `too_large` for a key over 64 KiB or a request over 1.5 MiB, `bad_request` if the key or value is neither
+   * @throws OxideError `too_large` for a key over 16,383 bytes or a request over 1.5 MiB, `bad_request` if the key or value is neither
    * text nor bytes, `unavailable` if the write was not applied in time, `unknown` if it may have been applied
    * @example
    * await client.set('color', 'green');
@@ -174,7 +174,7 @@ export interface ClusterClient {
    * @throws OxideError the same codes as {@link set}
    * @example
    * const isFirst = await client.cas('owner', null, 'ada');
-   * const areFilesTaken = await client.cas('owner', 'ada', 'bob');
+   * const isHandedOver = await client.cas('owner', 'ada', 'bob');
    */
   cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean>;
   /**

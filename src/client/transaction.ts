@@ -72,7 +72,7 @@ export interface StoreView {
 /** Thrown when a key that was read has changed, or the revision of the read was compacted. Another attempt may succeed. */
 export class ConflictError extends Error {}
 
-const ATTEMPTS_MAX = 100;
+export const ATTEMPTS_MAX = 100;
 const BACKOFF_MS_MAX = 64;
 const INTEGER_PATTERN = /^-?\d+$/;
 const validateInteger: Validator<number> = (value, name) =>

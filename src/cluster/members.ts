@@ -12,7 +12,7 @@ import type { AddNodeOptions, MemberChangeOptions, ClusterNode, RemoveNodeOption
 import type { LogAction } from './network-faults.ts';
 import { ADD_NODE_VALIDATORS, REMOVE_NODE_VALIDATORS, TIMEOUT_VALIDATORS } from './options.ts';
 
-const TIMEOUT_MS = 30_000;
+export const TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
 const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];

@@ -9,7 +9,7 @@ import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { TIMEOUT_VALIDATORS } from './options.ts';
 import type { ClusterView } from './view.ts';
 
-const LEADER_TIMEOUT_MS = 10_000;
+export const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_POLL_MS = 5;
 
 /** Implements `ClusterHandle.leader`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */

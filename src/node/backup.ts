@@ -24,7 +24,7 @@ import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
-const BACKUPS_MAX = 4;
+export const BACKUPS_MAX = 4;
 /**
  * The number of generator steps in one call of `next`. Together the steps take about two milliseconds, during which heartbeats
  * and clients wait. The limit counts steps, because a time limit would also count the time during which the process was

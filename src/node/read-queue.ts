@@ -12,7 +12,7 @@ const SLICES_PER_TURN = 4;
 /** The work that a slice counts besides its versions, so that many small reads are also spread over several turns. */
 const SLICE_OVERHEAD_WORK = 8;
 /** A paused read holds an iterator and a partial result. So only this many are kept, and further ones begin again later. */
-const PAUSED_READS_MAX = 8;
+export const PAUSED_READS_MAX = 8;
 /** One paused read at a time may hold more than this fraction of the meter's `heldBytesMax`. The others wait for it. */
 const LARGE_READ_RATIO = 1 / 32;
 /** The interval at which reads are retried while a resource is exhausted. */

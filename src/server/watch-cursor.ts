@@ -17,7 +17,7 @@ import type { AdmissionController, WaitingPart } from './admission.ts';
 import { measureChanges } from './response-bytes.ts';
 
 /** The memory that an open watch takes in the server and in the node, not counting the keys that bound its range. */
-const WATCH_BYTES = 1024;
+export const WATCH_BYTES = 1024;
 /** The maximum size of the changes in a revision that is delivered whole. */
 const REVISION_BYTES_MAX = 67_108_864;
 const REVISION_TOO_LARGE = createErrorReply('too_large', 'Too many changes in one revision');

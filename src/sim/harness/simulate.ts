@@ -28,7 +28,7 @@ const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   signal: expectAbortSignal,
 };
 /** The default timeout of a test in common test runners. */
-const DEFAULT_TIMEOUT_MS = 5000;
+export const DEFAULT_TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
 /**
@@ -39,7 +39,7 @@ const RUNS_MAX = 200;
 const RANDOM_RUNS_DEADLINE_MS = 3000;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
-const DEFAULT_HANG_TIMEOUT_MS = 600_000;
+export const DEFAULT_HANG_TIMEOUT_MS = 600_000;
 /** How many more times seed 1 is run if its first two runs differ. The search needs two identical runs in a row. */
 const BASELINE_RETRIES_MAX = 2;
 
