@@ -23,7 +23,7 @@ import { HEADERS_MAX } from '../src/net/http1.ts';
 import { FIELDS_BYTES_MAX } from '../src/net/http2/hpack.ts';
 import { LIMITS } from '../src/net/protocol.ts';
 import { BACKUPS_MAX } from '../src/node/backup.ts';
-import { HISTORY_BYTES_MAX, HISTORY_RATIO_MAX, HISTORY_REVISIONS } from '../src/node/leader-tasks.ts';
+import { HISTORY_BYTES_MAX, HISTORY_RATIO_MAX, HISTORY_REVISIONS } from '../src/node/compaction-rules.ts';
 import { PAUSED_READS_MAX } from '../src/node/read-queue.ts';
 import { RAFT_CONFIG } from '../src/raft/config.ts';
 import { MEMBERS_MAX } from '../src/raft/membership.ts';
