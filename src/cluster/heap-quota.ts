@@ -2,15 +2,15 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits } from 'node:worker_threads';
+import { computeQuotaBytes } from '../node/heap-shares.ts';
 
 /**
- * Returns the quota in bytes for the nodes of this thread. Of the heap for long-lived objects, the code takes about 16 MiB. Half of
- * the rest is left for snapshots, requests, responses and garbage.
+ * Returns the quota in bytes for the nodes of this thread. node/heap-shares.ts says what the rest of the heap is for.
  *
  * @param threadCount the number of threads with nodes. Each has a heap of its own, but they share the machine's memory
  */
 export function computeHeapQuota(threadCount: number): number {
   const heapBytes = getHeapStatistics().heap_size_limit - (resourceLimits.maxYoungGenerationSizeMb ?? 48) * 2 ** 20;
   const shareBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity) / threadCount;
-  return Math.max(2 ** 20, Math.floor((Math.min(heapBytes, shareBytes / 2) - 16 * 2 ** 20) / 2));
+  return computeQuotaBytes(Math.min(heapBytes, shareBytes / 2));
 }

@@ -9,6 +9,7 @@
 import { TXN_TREE_OPERATIONS_MAX } from '../kv/operation.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import { VERSION_OVERHEAD_BYTES } from '../storage/memory-engine.ts';
+import { computeInFlightBytes } from './heap-shares.ts';
 
 /** The write rate is averaged over this period. */
 const AVERAGING_PERIOD_MS = 5000;
@@ -18,8 +19,6 @@ const BYTES_PER_MS_MIN = 1024;
 const BURST_MS = 50;
 /** The minimum length of a pause. All waiting writes are retried after each pause. */
 const PAUSE_MS_MIN = 5;
-/** Writes in flight may take this much memory even in a full store, so that renewals and deletions are still batched. */
-const IN_FLIGHT_BYTES_MIN = 2 ** 20;
 
 /** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
 export class BackPressure {
@@ -67,8 +66,7 @@ export class BackPressure {
     if (isLeader && appliedIndex < this.#awaitedIndex) return;
     // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a write.
     const unappliedBytes = appliedIndex === lastIndex ? 0 : isLeader ? this.#admittedBytes : Infinity;
-    // Only half is used at once, so that the history can be compacted before overwrites fill the store.
-    this.#memoryBudgetBytes = Math.max(spareBytes / 2, IN_FLIGHT_BYTES_MIN) - unappliedBytes;
+    this.#memoryBudgetBytes = computeInFlightBytes(spareBytes) - unappliedBytes;
     this.#awaitedIndex = lastIndex;
     this.#admittedBytes = 0;
   }

@@ -10,6 +10,7 @@ import {
 } from './compaction-rules.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
+import { computeHistoryBytes } from './heap-shares.ts';
 import type { MemoryQuota } from './memory-quota.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
@@ -57,7 +58,7 @@ export class HistoryCompaction {
   /** The size limit of the history. It is 0 in a full store, where the history is the first thing to be dropped. */
   get bytesMax(): number {
     const { machine, options, raft, quota, memoryQuota } = this.#node;
-    const heapBytesMax = Math.max(0, memoryQuota.spareBytes / 4);
+    const heapBytesMax = computeHistoryBytes(memoryQuota.spareBytes);
     if (options.historyBytesMax !== undefined) return Math.min(options.historyBytesMax, heapBytesMax);
 
     const areDisksFull = raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space';

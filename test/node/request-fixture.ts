@@ -80,7 +80,7 @@ export class RequestFixture {
           recordAdmitted: (bytes: number) => node.backPressure.recordAdmitted(bytes),
         };
       },
-      memoryQuota: { rejection: undefined, prevKvsMax: Infinity },
+      memoryQuota: { rejection: undefined, resultKeysMax: Infinity },
       engine: { pressurePercent: 0 },
       forward: (to, id, request) => void this.#forwards.push({ to, id, request }),
     });
