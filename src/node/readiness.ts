@@ -8,6 +8,7 @@ import type { CatchUp } from './catch-up.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
+import type { LogWriter } from './log-writer.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
 export interface ExclusionContext {
@@ -18,7 +19,8 @@ export interface ExclusionContext {
 
 interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
-  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem' | 'slowSyncProblem'>;
+  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
+  readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
 }
 
 interface ReadyCheckContext extends ReadinessContext {
@@ -54,12 +56,12 @@ export function findWatchError(node: ReadinessContext & { readonly catchUp: Catc
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
 function findNotReadyReason(node: ReadinessContext): string | undefined {
-  const { raft, quota } = node;
+  const { raft, quota, logWriter } = node;
   const exclusionReason = findExclusionReason(node);
   if (exclusionReason !== undefined) return exclusionReason;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (quota.isWriteBlocked) return quota.problem;
-  if (quota.slowSyncProblem !== undefined) return `It knows no leader: ${quota.slowSyncProblem}`;
+  if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;
   return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
 }
 

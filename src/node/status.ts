@@ -12,6 +12,7 @@ import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogStore } from './log-store.ts';
+import type { LogWriter } from './log-writer.ts';
 import type { MemoryQuota } from './memory-quota.ts';
 import type { Peers } from './peers.ts';
 import type { RequestTracker } from './requests.ts';
@@ -27,7 +28,8 @@ interface StatusContext {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
-  readonly quota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem' | 'slowSyncProblem'>;
+  readonly quota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
@@ -66,7 +68,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   const local = {
     failure: node.quota.failureReason,
-    slowSyncProblem: node.quota.slowSyncProblem,
+    slowSyncProblem: node.logWriter.slowSyncProblem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
     silentPeers: node.raft.silentPeers,
@@ -108,7 +110,7 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   return summaries;
 }
 
-function listProblems({ raft, quota, memoryQuota, peers, env }: StatusContext): readonly string[] {
+function listProblems({ raft, logWriter, quota, memoryQuota, peers, env }: StatusContext): readonly string[] {
   const failureProblems = quota.failureReason === undefined ? [] : [`It has stopped: ${quota.failureReason}`];
   const quotaProblems = [quota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
@@ -117,7 +119,7 @@ function listProblems({ raft, quota, memoryQuota, peers, env }: StatusContext): 
   return [
     ...failureProblems,
     ...quotaProblems,
-    ...(quota.slowSyncProblem === undefined ? [] : [`It knows no leader: ${quota.slowSyncProblem}`]),
+    ...(logWriter.slowSyncProblem === undefined ? [] : [`It knows no leader: ${logWriter.slowSyncProblem}`]),
     ...abstentionProblems,
     ...peers.listProblems(env.nowMs()),
     ...(env.listProblems?.() ?? []),

@@ -13,6 +13,7 @@ import type { Config } from '../../raft/membership.ts';
 import type { SnapshotToInstall } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
+import type { LogWriter } from '../log-writer.ts';
 import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
 import type { DiskQuota } from '../disk-quota.ts';
@@ -33,10 +34,8 @@ interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly quota: Pick<
-    DiskQuota,
-    'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'hasPendingSnapshotInstall' | 'tryInBackground'
-  >;
+  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
+  readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
   /** The time of the current turn (event loop iteration). */
@@ -99,7 +98,7 @@ export class SnapshotTransfer {
   /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
   finishIncoming(): void {
     const { verified } = this.receiver;
-    if (verified === undefined || this.#node.quota.hasPendingSnapshotInstall) return;
+    if (verified === undefined || this.#node.logWriter.hasPendingSnapshotInstall) return;
     if (verified.position.index <= this.#node.raft.status.commit) this.#sendEnd(this.receiver.endTransfer('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
     else this.receiver.suspend();

@@ -113,7 +113,7 @@ export class RealLog {
     return recovered;
   }
 
-  /** Performs the writes in the same way as a node does (node/disk-quota.ts). */
+  /** Performs the writes in the same way as a node does (node/log-writer.ts). */
   #writeAndSync(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;
