@@ -77,7 +77,19 @@ test('a node whose memory quota is below the data is not added', () => {
   expect(ask(PUT)).toMatchObject({ kind: 'done' });
 });
 
-test.each(['onDisconnected', 'onRefused'] as const)('a small member stops writes only until %s', (event) => {
+test('a small member that is silent stops writes until it is removed', () => {
+  const { leader, ask, connect } = startLeader();
+  ask(ADD);
+  connect(MIB / 8);
+  leader.node.onDisconnected(4);
+  leader.runTurns(60_000);
+  expect(ask(PUT)).toMatchObject({ code: 'storage_full', message: expect.stringContaining('member remove 4') });
+
+  expect(ask({ kind: 'changeMembers', changes: [{ kind: 'remove', node: 4 }] })).toMatchObject({ kind: 'ok' });
+  expect(ask(PUT)).toMatchObject({ kind: 'done' });
+});
+
+test('a small member stops writes only until onRefused', () => {
   const { leader, ask, connect } = startLeader();
   expect(ask(ADD)).toMatchObject({ kind: 'ok' });
   for (let round = 0; round < 2; round++) {
@@ -85,7 +97,7 @@ test.each(['onDisconnected', 'onRefused'] as const)('a small member stops writes
     const message = expect.stringContaining('memory quota of 0.1 MiB of n4, the smallest member');
     expect(ask(PUT)).toMatchObject({ code: 'storage_full', message });
     expect(ask(createWriteRequest(createDelete('a')))).toMatchObject({ kind: 'done' });
-    leader.node[event](4);
+    leader.node.onRefused(4);
     leader.runTurns();
     expect(ask(PUT)).toMatchObject({ kind: 'done' });
   }
