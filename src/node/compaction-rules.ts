@@ -26,6 +26,8 @@ export interface HistoryState {
   readonly dataBytes: number;
   /** Whether the cluster rejects writes that add data. */
   readonly isStoreFull: boolean;
+  /** Whether so many disks are full that no majority can write. */
+  readonly lacksWriteQuorum: boolean;
   /** How full this node's own disk is. */
   readonly diskLevel: 'ok' | 'nearlyFull' | 'full';
   /** A large deletion that is not compacted yet. It is due once the watches have had time to read it. */
@@ -41,6 +43,7 @@ type Verdict = number | 'keep' | undefined;
 export type CompactionRule = (state: HistoryState) => Verdict;
 
 export const COMPACTION_RULES: readonly CompactionRule[] = [
+  keepHistoryForSuccessor,
   limitRevisions,
   keepNewestRevision,
   keepShortHistoryOfFullStore,
@@ -58,6 +61,14 @@ export function chooseCompactionRevision(state: HistoryState, rules = COMPACTION
     if (verdict !== undefined) return verdict;
   }
   return undefined;
+}
+
+/**
+ * A leader whose disk is full steps down if the others are a majority that can write (raft/leader-exhaustion.ts). One full disk
+ * is then no reason to take the history from the whole cluster.
+ */
+function keepHistoryForSuccessor({ diskLevel, lacksWriteQuorum }: HistoryState): Verdict {
+  return diskLevel === 'full' && !lacksWriteQuorum ? 'keep' : undefined;
 }
 
 /** The limit on the number of revisions applies however much room there is. All later rules are about space. */

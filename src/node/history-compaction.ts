@@ -110,6 +110,7 @@ export class HistoryCompaction {
       historyBytesMax: this.bytesMax,
       dataBytes: this.#dataBytes,
       isStoreFull: raft.lacksWriteQuorum || memoryQuota.usage.level === 'full',
+      lacksWriteQuorum: raft.lacksWriteQuorum,
       diskLevel: quota.usage.level,
       largeDeletion: deletion && {
         revision: deletion.revision,

@@ -10,18 +10,20 @@ const HEALTHY: HistoryState = {
   historyBytesMax: 1000,
   dataBytes: 32_000,
   isStoreFull: false,
+  lacksWriteQuorum: false,
   diskLevel: 'ok',
   largeDeletion: undefined,
   hasManyTombstones: false,
   findRevisionForSize: () => 0,
 };
-const FULL = { isStoreFull: true, historyBytesMax: 0 };
+const FULL = { isStoreFull: true, lacksWriteQuorum: true, diskLevel: 'full', historyBytesMax: 0 } as const;
 const DELETION = { revision: 90, bytes: 5000, isDue: false };
 const AFTER_DELETION = { historyBytes: 5500, largeDeletion: DELETION };
 
 type Situation = readonly [rule: string, claim: string, state: Partial<HistoryState>, revision: number | undefined];
 
 const SITUATIONS: readonly Situation[] = [
+  ['keepHistoryForSuccessor', 'ignores one full disk', { diskLevel: 'full', historyBytesMax: 0 }, undefined],
   ['limitRevisions', 'applies even to the short history of a full store', { ...FULL, oldestRetainedRevision: 30 }, 30],
   ['keepNewestRevision', 'repeats no compaction', { compactedRevision: 100, historyBytesMax: 0 }, undefined],
   ['keepShortHistoryOfFullStore', 'lets an export finish', FULL, undefined],
