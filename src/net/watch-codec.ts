@@ -38,7 +38,7 @@ export const errorCode: Schema<ErrorCode> = converted(
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
 );
-export const watchRequest: Schema<WatchRequest> = struct({
+export const watchRequest: Schema<Omit<WatchRequest, 'hasFilters'>> = struct({
   range,
   after: orUndefined(natural()),
   skip: optional(natural()),

@@ -7,6 +7,7 @@ import {
   HISTORY_RATIO_MAX,
   HISTORY_REVISIONS,
   chooseCompactionRevision,
+  findMiddleRevision,
 } from './compaction-rules.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
@@ -18,6 +19,7 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 const DELETION_GRACE_MS = 10_000;
 /** The history may take this fraction of the spare disk space. */
 const SPARE_DISK_RATIO = 1 / 4;
+const NEAR_LIMIT_RATIO = 3 / 4;
 
 interface Deletion {
   readonly revision: number;
@@ -68,6 +70,13 @@ export class HistoryCompaction {
     const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
     const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, liveBytes * HISTORY_RATIO_MAX);
     return Math.min(usualBytesMax, diskBytesMax, heapBytesMax);
+  }
+
+  /** The revision that the rules about size are soon going to compact to, as far as this node can tell, or 0. */
+  get upcomingRevision(): number {
+    const { store } = this.#node.machine;
+    const isNearLimit = store.historyBytes > this.bytesMax * NEAR_LIMIT_RATIO;
+    return Math.max(this.#largeDeletion?.revision ?? 0, isNearLimit ? findMiddleRevision(store) : 0);
   }
 
   /** Notices large deletions. Call it in every turn, also on a follower, which may lead when their compaction is due. */
