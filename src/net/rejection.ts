@@ -35,7 +35,7 @@ function describeRejection({ reason, revision, compactedRevision }: OperationRej
     case 'tooManyLeases':
       return 'the store has reached the maximum number of leases (keys with a TTL use leases too)';
     case 'rangeTooLarge':
-      return `the response would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}; request less at a time`;
+      return `the response would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}, or than the heap allows; request less at a time`;
     case 'tooManyVisits':
     case 'tooManyChanges':
     case 'leaseFull':

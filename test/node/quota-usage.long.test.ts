@@ -1,6 +1,6 @@
 /** Checks that a store warns before a quota stops its writes, and that a small member does not stop them by surprise. */
 import { expect, test } from 'vitest';
-import { createDelete, createPut, createTxn } from '../../src/kv/operation.ts';
+import { createDelete, createPut, createTxn, createRangeQuery } from '../../src/kv/operation.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
@@ -119,8 +119,27 @@ test('a deletion returns only as many keys as a small heap can hold, and a plain
   }
   const deletion = { kind: 'deleteRange', range: { start: 'x', end: 'y' }, prevKv: true } as const;
   for (const operation of [deletion, createTxn([], [createTxn([], [deletion])])])
-    expect(ask(createWriteRequest(operation))).toMatchObject({ result: { reason: 'tooManyChanges' } });
+    expect(ask(createWriteRequest(operation))).toMatchObject({ result: { reason: 'rangeTooLarge' } });
   const smallDeletion = { ...deletion, range: { start: 'x0/1', end: 'x0/2' } };
   expect(ask(createWriteRequest(smallDeletion))).toMatchObject({ result: { previous: { length: 11 } } });
   expect(ask(createWriteRequest({ ...deletion, prevKv: false }))).toMatchObject({ result: { deleted: 10_089 } });
+});
+
+test('the reads of a write transaction return only as many keys as a small heap can hold, but may visit more', () => {
+  const { leader, ask } = startLeader();
+  const puts = Array.from({ length: 100 }, (_, i) => createPut(`x${i}`, ''));
+  ask(createWriteRequest(createTxn([], puts)));
+  const read = createRangeQuery({ start: 'x', end: 'y' });
+  const putAndRead = (count: number, query: typeof read): Reply | undefined =>
+    ask(createWriteRequest(createTxn([], [createPut('a', ''), ...Array.from({ length: count }, () => query)])));
+
+  const { revision } = leader.node.summary;
+  for (const query of [read, { ...read, keysOnly: true }]) {
+    expect(putAndRead(101, query)).toMatchObject({ result: { reason: 'rangeTooLarge', revision } });
+  }
+
+  expect(putAndRead(100, read)).toMatchObject({ result: { succeeded: true } });
+  for (const options of [{ countOnly: true }, { limit: 1, sortTarget: 'createRevision' }] as const) {
+    expect(putAndRead(120, { ...read, ...options })).toMatchObject({ result: { succeeded: true } });
+  }
 });
