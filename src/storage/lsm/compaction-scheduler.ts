@@ -12,8 +12,8 @@ import {
 } from '../../lib/errors.ts';
 import { readFreeBytes, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
-import { sumTableBytes, computeKeyRange } from './levels.ts';
-import { type CompactionPlan, pickCompaction } from './pick.ts';
+import { sumTableBytes, computeKeyRange, type LevelTable } from './levels.ts';
+import { type CompactionPlan, pickCompaction, mayHoldCompacted } from './pick.ts';
 import { type CompactionJob, type CompactionResult, type Compactor, LEVELS_MAX, getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
@@ -45,6 +45,8 @@ interface RunningCompaction {
 export class CompactionScheduler {
   completedCount: number = 0;
   reclaimState: 'running' | 'done' | 'failed' = 'done';
+  /** The compacted revision when the reclaim began. Under steady writes, the present one would never be reached. */
+  #reclaimRevision = 0;
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
   /** For each level, the last key that was compacted from it. */
@@ -94,6 +96,11 @@ export class CompactionScheduler {
     if (running?.result?.kind === 'done') this.#discardOutputs(running.job);
   }
 
+  beginReclaim(): void {
+    this.reclaimState = 'running';
+    this.#reclaimRevision = this.#tree.state.compactedRevision;
+  }
+
   /** Ends the back-off, because the exhausted resource may be available again. */
   retryNow(): void {
     this.#backoffCallsLeft = 0;
@@ -106,9 +113,11 @@ export class CompactionScheduler {
     }
     const { levels, compactedRevision } = this.#tree.state;
     const { options } = this.#tree;
-    const isReclaiming = this.reclaimState === 'running';
-    const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors, isReclaiming });
-    if (plan === undefined && isReclaiming) this.reclaimState = 'done';
+    const isUnreclaimed = (table: LevelTable): boolean => mayHoldCompacted(levels, table, this.#reclaimRevision);
+    if (this.reclaimState === 'running' && !levels.flat().some(isUnreclaimed)) this.reclaimState = 'done';
+
+    const reclaimRevision = this.reclaimState === 'running' ? this.#reclaimRevision : undefined;
+    const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors, reclaimRevision });
     if (plan === undefined) return false;
     const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
     if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).lastKey;

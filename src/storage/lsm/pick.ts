@@ -33,8 +33,8 @@ interface PickInput {
   readonly compactedRevision: number;
   /** Element k is the last key compacted from level k. It lets compactions go through a level round-robin. */
   readonly cursors: readonly (string | undefined)[];
-  /** Whether to pick every table that may hold or hide compacted versions, however few. */
-  readonly isReclaiming?: boolean;
+  /** If set, every table that {@link mayHoldCompacted} versions up to this revision is picked, however few it has. */
+  readonly reclaimRevision?: number | undefined;
 }
 
 export interface CompactionPlan {
@@ -127,16 +127,20 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in its own level,
  * without the old history.
  */
-function pickHistoryCompaction({ levels, compactedRevision, isReclaiming }: PickInput): CompactionPlan | undefined {
+function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: PickInput): CompactionPlan | undefined {
   let bestTable: LevelTable | undefined;
   let highestRatio = 0;
   for (const table of iterateTables(levels)) {
-    const { level, meta } = table;
-    const ratio = estimateDroppableVersions(table, compactedRevision) / meta.versionCount;
-    if (ratio > highestRatio) [bestTable, highestRatio] = [table, ratio];
-    if (isReclaiming !== true || meta.revisionMin > compactedRevision) continue;
-    const mayHold = meta.obsoleteCount > 0 && table.compactedRevision < compactedRevision;
-    if (mayHold || level === 0 || hasOverlapInDeeperLevel(levels, level, [table])) bestTable ??= table;
+    if (reclaimRevision !== undefined) {
+      if (!mayHoldCompacted(levels, table, reclaimRevision)) continue;
+      bestTable ??= table;
+    }
+
+    const ratio = estimateDroppableVersions(table, compactedRevision) / table.meta.versionCount;
+    if (ratio > highestRatio) {
+      bestTable = table;
+      highestRatio = ratio;
+    }
   }
   if (bestTable === undefined) return undefined;
   const { level } = bestTable;
@@ -145,6 +149,15 @@ function pickHistoryCompaction({ levels, compactedRevision, isReclaiming }: Pick
   if (level === 0 || hasOverlapInDeeperLevel(levels, level, inputs))
     return planMergeDown(levels, level, inputs, 'history');
   return { reason: 'history', fromLevel: level, toLevel: level, inputs, isDeepest: true, isTrivialMove: false };
+}
+
+/** Whether a table may hold versions that a compaction to `revision` has made obsolete, or hide such versions below it. */
+export function mayHoldCompacted(levels: Levels, table: LevelTable, revision: number): boolean {
+  const { level, meta } = table;
+  if (meta.revisionMin > revision) return false;
+
+  const mayHold = meta.obsoleteCount > 0 && table.compactedRevision < revision;
+  return mayHold || level === 0 || hasOverlapInDeeperLevel(levels, level, [table]);
 }
 
 /**
