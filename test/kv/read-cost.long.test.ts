@@ -204,20 +204,41 @@ const CASES: Readonly<Record<string, Case>> = {
   'watch that missed one large deletion': resume((store) => store.apply(deleteRange(K_PREFIX)), { prevKv: true }),
 };
 
+/** Returns the work per returned byte. */
+function measureWork(store: FilledStore, prepare: Case): number {
+  const run = prepare(store);
+  const { work } = store.machine.meter;
+  const bytes = run();
+  expect(bytes).toBeGreaterThan(0);
+  return (store.machine.meter.work - work) / bytes;
+}
+
 describe.each(ENGINES)('on the %s engine', (kind) => {
   it('the work per returned byte of every read and watch at most doubles from N to 8N keys', () => {
     const stores = [new FilledStore(kind, N), new FilledStore(kind, 8 * N)];
     for (const [name, prepare] of Object.entries(CASES)) {
-      const [small = 0, large = 0] = stores.map((store) => {
-        const run = prepare(store);
-        const { work } = store.machine.meter;
-        const bytes = run();
-        expect(bytes, name).toBeGreaterThan(0);
-        return (store.machine.meter.work - work) / bytes;
-      });
+      const [small = 0, large = 0] = stores.map((store) => measureWork(store, prepare));
       expect.soft(large, name).toBeLessThanOrEqual(2 * small);
     }
   });
+
+  it.each([false, true])(
+    'the work of a read at most doubles from 4 to 64 versions per key (flushed: %s)',
+    (isFlushed) => {
+      const stores = [4, 64].map((versionCount) => {
+        const store = new FilledStore(kind, 100);
+        for (let i = 1; i < versionCount; i++) store.write(100, 'v'.repeat(100));
+        if (isFlushed) store.flushAndCompact();
+        return store;
+      });
+
+      // These watches return the whole history, or write one of their own.
+      for (const [name, prepare] of Object.entries(CASES).filter(([each]) => !each.startsWith('watch'))) {
+        const [few = 0, many = 0] = stores.map((store) => measureWork(store, prepare));
+        expect.soft(many, name).toBeLessThanOrEqual(2 * few);
+      }
+    },
+  );
 
   it('a backlog outlasts a compaction of what was delivered, and its room is free again when its watch catches up or ends', () => {
     // There is room for one backlog.

@@ -14,6 +14,8 @@ export const BLOCK_BYTES_MAX = 8192;
 
 /** Number of entries from one restart point of a data block to the next. A restart point stores its whole key. */
 export const RESTART_INTERVAL = 16;
+/** A larger old version was costly to read, so a scan must see it, in order to count that work and avoid it next time. */
+const SKIPPED_BYTES_MAX = 4096;
 
 /** The kinds of blocks, with the number that identifies each in the trailer. */
 export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as const;
@@ -134,8 +136,11 @@ export class Block {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
 
-  /** Decodes the versions in the intervals from `firstInterval` to `lastInterval`, inclusive. */
-  decodeVersions(firstInterval = 0, lastInterval: number = this.restartCount - 1): readonly Version[] {
+  /**
+   * Decodes the versions in the intervals from `firstInterval` to `lastInterval`, inclusive. Once a key has a version at or
+   * below `revision`, its older ones are skipped, unless they are large.
+   */
+  decodeVersions(firstInterval = 0, lastInterval: number = this.restartCount - 1, revision = 0): readonly Version[] {
     const end = this.#readIntervalEnd(lastInterval);
     const keyStarts: number[] = [];
     const keyLengths: number[] = [];
@@ -144,6 +149,7 @@ export class Block {
     let keyStart = 0;
     let keyLength = 0;
     let keyBufferLength = 0;
+    let isKeyResolved = false;
     while (entryOffset < end) {
       this.#position = entryOffset;
       const sharedLength = this.#readVarint();
@@ -153,7 +159,18 @@ export class Block {
       const nextOffset = suffixOffset + suffixLength + tailLength;
       if (!(nextOffset <= end) || sharedLength > keyLength)
         throw this.#createError(entryOffset, 'an entry is out of bounds');
-      if (suffixLength > 0 || sharedLength < keyLength || tailBounds.length === 0) {
+      entryOffset = nextOffset;
+
+      // The first entry of an interval spells out its key, even if that is the key of the entry before it.
+      const isSameKey =
+        tailBounds.length > 0 &&
+        sharedLength + suffixLength === keyLength &&
+        this.#matchesKeyBuffer(suffixOffset, keyStart + sharedLength, suffixLength);
+      if (isSameKey && isKeyResolved && tailLength < SKIPPED_BYTES_MAX) continue;
+      this.#position = suffixOffset + suffixLength;
+      isKeyResolved = this.#readVarint() <= revision;
+
+      if (!isSameKey) {
         if (keyBufferLength + sharedLength + suffixLength > keyBuffer.length)
           growKeyBuffer(keyBufferLength + sharedLength + suffixLength);
         const keyBytes = keyBuffer;
@@ -167,13 +184,20 @@ export class Block {
       keyStarts.push(keyStart);
       keyLengths.push(keyLength);
       tailBounds.push(suffixOffset + suffixLength, nextOffset);
-      entryOffset = nextOffset;
     }
+
     const text = keyBuffer.toString('latin1', 0, keyBufferLength);
     return keyStarts.map((start, i) => {
       const key = text.slice(start, start + (keyLengths[i] ?? 0));
       return this.#decodeVersion(key, tailBounds[2 * i] ?? 0, tailBounds[2 * i + 1] ?? 0);
     });
+  }
+
+  #matchesKeyBuffer(offset: number, bufferOffset: number, length: number): boolean {
+    for (let i = 0; i < length; i++) {
+      if (this.#bytes[offset + i] !== keyBuffer[bufferOffset + i]) return false;
+    }
+    return true;
   }
 
   /** Returns the first key of an interval. */

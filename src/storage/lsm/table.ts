@@ -27,6 +27,8 @@ import { TableIndex } from './table-index.ts';
 
 /** A scan caches only this many blocks, so that a long scan does not evict the blocks of other readers. */
 const CACHED_BLOCKS_PER_SCAN = 3;
+/** A scan that seeks past the history of its keys is a series of lookups, and this many of them cache their block too. */
+const CACHED_SEEKS_PER_SCAN = 512;
 const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
@@ -87,9 +89,9 @@ export class Table {
     return this.#loadBlock(blockNumber).get(key, revision, index.prefixLength);
   }
 
-  /** Iterates over all versions in a key range. */
-  scan(range: KeyRange = ALL_KEYS): Run {
-    return new BatchRun(this.#scanBatches(range));
+  /** Iterates over the versions in a key range. It may leave out those that were already replaced at `revision`. */
+  scan(range: KeyRange = ALL_KEYS, revision = 0): Run {
+    return new BatchRun(this.#scanBatches(range, revision));
   }
 
   /** Iterates over all versions of the table, with read-ahead and without the cache. */
@@ -97,25 +99,38 @@ export class Table {
     return new BatchRun(this.#scanUncachedBatches());
   }
 
-  *#scanBatches({ start, end }: KeyRange): Iterator<readonly Version[]> {
+  *#scanBatches({ start, end }: KeyRange, revision: number): Iterator<readonly Version[]> {
     let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
+    let seekCount = 0;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
       if (end !== undefined && this.#ensureOpen().index.isLargeVersionAfter(blockNumber, end)) return;
-      const block =
-        readCount > CACHED_BLOCKS_PER_SCAN ? this.#loadBlockUncached(blockNumber) : this.#loadBlock(blockNumber);
+      const shouldCache = readCount <= CACHED_BLOCKS_PER_SCAN + Math.min(seekCount, CACHED_SEEKS_PER_SCAN);
+      const block = shouldCache ? this.#loadBlock(blockNumber) : this.#loadBlockUncached(blockNumber);
+
       const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
       // An interval is the group of entries between two restart points. Most scans are short, so the first batch decodes only one
       // interval. Later batches decode the rest of a block.
-      const versions = block.decodeVersions(interval, isFirstBatch ? interval : undefined);
-      const isLastBatch = end !== undefined && at(versions, versions.length - 1).key >= end;
+      const versions = block.decodeVersions(interval, isFirstBatch ? interval : undefined, revision);
+      const last = at(versions, versions.length - 1);
+      const isLastBatch = end !== undefined && last.key >= end;
       yield isFirstBatch || isLastBatch
         ? versions.filter(({ key }) => key >= start && (end === undefined || key < end))
         : versions;
       if (isLastBatch) return;
+
       interval = isFirstBatch && interval + 1 < block.restartCount ? interval + 1 : 0;
-      if (interval === 0) blockNumber++;
+      if (interval > 0) continue;
+
+      // The older versions of the last key may fill many blocks.
+      blockNumber += 1;
+      if (last.revision > revision) continue;
+      const nextKeyBlock = this.#ensureOpen().index.find(`${last.key}\0`, Number.MAX_SAFE_INTEGER);
+      if (nextKeyBlock > blockNumber) {
+        blockNumber = nextKeyBlock;
+        seekCount += 1;
+      }
     }
   }
 
