@@ -55,6 +55,14 @@ export class SortedKeys {
     }
   }
 
+  /** Counts the keys before `end`, or all keys. It takes one step for each chunk. */
+  countBefore(end: string | undefined): number {
+    let count = 0;
+    const lastIndex = end === undefined ? this.#chunks.length : this.#findChunk(end);
+    for (let i = 0; i < lastIndex; i++) count += at(this.#chunks, i).length;
+    return end === undefined ? count : count + lowerBound(this.#chunks[lastIndex] ?? [], end);
+  }
+
   clear(): void {
     this.#changeCount += 1;
     this.#chunks = [];

@@ -8,10 +8,12 @@ import {
   type RangeQuery,
   createPut,
 } from '../../src/kv/operation.ts';
+import { assert } from '../../src/lib/assert.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
 import { runToEnd } from '../../src/lib/run-to-end.ts';
 import type { Watch, WatchRequest } from '../../src/net/protocol.ts';
 import { Watches } from '../../src/node/watches.ts';
+import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { ENGINES, K_PREFIX, Replica, deleteRange, readRange, txn } from './budget-fixture.ts';
 
 const N = 800;
@@ -55,6 +57,12 @@ class FilledStore extends Replica {
     this.engine.changes = (...args) => {
       this.scanCount += 1;
       return changes(...args);
+    };
+    const changesByRevision = this.engine.changesByRevision?.bind(this.engine);
+    this.engine.changesByRevision = (...args) => {
+      const found = changesByRevision?.(...args);
+      if (found !== undefined) this.scanCount += 1;
+      return found;
     };
     const options = { wake: () => undefined, historyRevisions: 1e6, findIsolationError: () => undefined };
     this.watches = new Watches({ machine: this.machine, backlogBytesMax, ...options });
@@ -275,3 +283,23 @@ it('a resumed watch scans once if there is room, and otherwise receives the same
   expect(results[1]?.scanCount).toBeGreaterThan(2);
   expect(results[0]?.text === results[1]?.text).toBe(true);
 });
+
+it.each([false, true])(
+  'a watch of the memory engine pays for what it has missed, not for its range (restored: %s)',
+  (isRestored) => {
+    const [small = 0, large = 0] = [N, 8 * N].map((keyCount) => {
+      const store = new FilledStore('memory', keyCount);
+      const after = store.write(10);
+      for (const key of ['k-new', 'outside']) store.apply(createPut(key, ''));
+      const { engine } = store;
+      assert(engine instanceof MemoryEngine, 'Expected the memory engine');
+      if (isRestored) engine.replace([...engine.freeze()].flat());
+      store.forgetRecentChanges();
+
+      const { work } = store.machine.meter;
+      expect(store.watch({ after })).toHaveLength(11);
+      return store.machine.meter.work - work;
+    });
+    expect(large).toBeLessThanOrEqual(2 * small);
+  },
+);
