@@ -20,10 +20,10 @@ import { MemoryEngine } from './memory-engine.ts';
 import type { SnapshotFields, SnapshotFile } from './snapshot-file.ts';
 import { SnapshotStore } from './snapshot-store.ts';
 import type { Version } from './version-engine.ts';
-import { readVersions, formatVersion } from './version-lines.ts';
+import { readVersions, formatVersion, measureEscapes } from './version-lines.ts';
 
 export class MemoryStore implements CheckpointStore {
-  readonly engine: MemoryEngine = new MemoryEngine();
+  readonly engine: MemoryEngine = new MemoryEngine(measureEscapes);
   readonly isCheckpointDue: boolean = false;
   newestCheckpoint: Checkpoint | undefined;
   fileBytes: number = 0;

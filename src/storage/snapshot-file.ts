@@ -2,7 +2,7 @@
  * The format of snapshot files. A file is verified and read in slices, so that a large file does not block the node. snapshot-store.ts
  * manages the files.
  *
- *   {"format":4,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
+ *   {"format":5,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
  *   …                                                      `stateLines` lines of state, then versions (version-lines.ts)
  *   {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
  *
@@ -28,7 +28,7 @@ interface SnapshotMeta {
 /** The header without `format` and `stateLines`. It has the log position and any other JSON values that the writer added. */
 export type SnapshotFields = SnapshotMeta & Readonly<Record<string, unknown>>;
 
-export const SNAPSHOT_FORMAT = 4;
+export const SNAPSHOT_FORMAT = 5;
 
 /** A file is read, and sent to a peer, in slices of this size. */
 export const SNAPSHOT_SLICE_BYTES: number = 64 * 1024;

@@ -5,19 +5,24 @@
  *   {"key":"color","value":"blue","revision":4,"subRevision":1,"createRevision":4,"version":1,"lease":"-17"}
  *   {"key":"size","deleted":true,"revision":7,"subRevision":0}
  *
- * Keys and values that are not UTF-8 are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
+ * Keys and values that are not readable text are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
  * to 2^53. Each version has exactly one valid encoding.
  */
 import { CorruptionError } from '../lib/errors.ts';
-import { decodeJsonBytes, encodeJsonBytes } from '../lib/codec/json-bytes.ts';
+import { decodeJsonBytes, encodeJsonBytes, PLAIN_TEXT_PATTERN, measureExcessBytes } from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
 /** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
 const PLAIN_LINE_PATTERN =
   /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"subRevision":(?:0|[1-9]\d{0,14}),"createRevision":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
-/** Matches text that JSON does not escape. */
-const PLAIN_TEXT_PATTERN = /^[ !#-[\]-~]*$/;
+
+/** Returns what the escapes of a version add to a checkpoint, beyond the size of its key and value in base64. */
+export function measureEscapes({ key, value, lease }: Version): number {
+  // The line of a lease lists its keys once more.
+  const keyCopies = lease === 0n ? 1 : 2;
+  return keyCopies * measureExcessBytes(key) + measureExcessBytes(value);
+}
 
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): string {

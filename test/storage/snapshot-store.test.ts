@@ -78,7 +78,7 @@ describe('SnapshotStore', () => {
     });
     const text = Buffer.from(crashedFs.peekFile(getSnapshotPath(12))).toString();
     expect(text).toMatch(
-      /^\{"format":4,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
+      /^\{"format":5,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
   });
 

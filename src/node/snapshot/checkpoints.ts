@@ -5,6 +5,7 @@
  */
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
+import { BASE64_FACTOR, BASE64_OVERHEAD_BYTES } from '../../lib/codec/json-bytes.ts';
 import { CorruptionError } from '../../lib/errors.ts';
 import { tryValidate } from '../../lib/validate.ts';
 import { CONFIG_VALIDATOR, type Config, toPlainConfig } from '../../raft/membership.ts';
@@ -33,7 +34,6 @@ const SMALL_STORE_VERSIONS_MAX = 30_000;
 
 /** The memory engine writes checkpoints as text, with an overhead for each version, and keys and values in base64. */
 const LINE_OVERHEAD_BYTES = 112;
-const BASE64_FACTOR = 4 / 3;
 
 export class Checkpoints {
   readonly engine: VersionEngine;
@@ -78,7 +78,13 @@ export class Checkpoints {
 
   /** Estimates the size of files that hold the keys and the history of this store, and no compacted version. */
   estimateFileBytes({ liveBytes, historyBytes, keyCount }: StoreReader): number {
-    return (liveBytes + historyBytes) * (this.kind === 'memory' ? BASE64_FACTOR : 1) + keyCount * LINE_OVERHEAD_BYTES;
+    const { engine } = this;
+    const bytes = liveBytes + historyBytes;
+    // The engine also counts the escapes of compacted versions that it has yet to drop.
+    const escapeBytesMax = bytes * (2 - BASE64_FACTOR) + 2 * keyCount * BASE64_OVERHEAD_BYTES;
+    const encodedBytes =
+      engine instanceof MemoryEngine ? bytes * BASE64_FACTOR + Math.min(engine.escapeBytes, escapeBytesMax) : bytes;
+    return encodedBytes + keyCount * LINE_OVERHEAD_BYTES;
   }
 
   /** Estimates the number of bytes that a checkpoint of this store has to write. */
