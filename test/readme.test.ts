@@ -77,7 +77,8 @@ const FEATURE_CHECKS: Readonly<Record<string, (first: string, second: string) =>
     const demo = await startDemo(command);
     await type(demo, 'get x via n1', /^get x via n1: 1/m);
     await type(demo, 'get x via n2', /^get x via n2: 1/m);
-    // At least one of these two nodes is a follower.
+    await type(demo, 'get x via n3', /^get x via n3: 1/m);
+    // Followers have no lease.
     expect(demo.out).toContain('(confirmed by ReadIndex)');
 
     // The lease may have lapsed on a busy machine, until the next round of heartbeats renews it.
@@ -132,7 +133,8 @@ test('three terminals form a cluster, which answers a line of JSON', async () =>
   const endpoint = localize('127.0.0.1:9001');
   const cwd = mkdtempSync(join(folder, 'terminals-'));
 
-  for (const line of readLines('three-terminals')) start(line, cwd);
+  const nodes = readLines('three-terminals').map((line) => start(line, cwd));
+  for (const node of nodes) await node.waitForOutput(/for clients/);
   await run(`status --wait 60s -e ${endpoint}`);
 
   const [set, setOutput, get = '', getOutput] = readLines('first-requests');

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { requirePrograms, skipBecause } from './support/requirements.ts';
 
 /**
  * The folders and files of `src`, from the lowest layer to the highest. Each may import only the entries before it, so they can
@@ -178,11 +179,10 @@ describe('the sources and the documentation', () => {
   });
 });
 
-test('the root of the repository contains only the expected entries', () => {
-  const isClone = existsSync(new URL('.git', root));
-  const trackedPaths = isClone
-    ? execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
-    : [];
+const NEEDS_CLONE = existsSync(new URL('.git', root)) ? requirePrograms('git') : skipBecause('needs a Git clone');
+
+test('the root of the repository contains only the expected entries', NEEDS_CLONE, () => {
+  const trackedPaths = execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0');
   const names = new Set(trackedPaths.filter(Boolean).map((path) => path.split('/')[0] ?? ''));
   expect([...names].filter((name) => !TOP_LEVEL_ENTRY.test(name))).toEqual([]);
 });

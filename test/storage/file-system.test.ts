@@ -12,7 +12,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { requireLinux } from '../support/requirements.ts';
+import { requireLinux, requirePrograms } from '../support/requirements.ts';
 import { failNthCall, hasPendingChanges } from '../support/disk-faults.ts';
 
 function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
@@ -51,21 +51,25 @@ describe('NodeFileSystem', () => {
     dispose();
   });
 
-  test('open() rejects symbolic links, including dangling ones, and does not hang on a pipe', () => {
-    const { root, dispose } = createTemporaryDirectory();
-    const fs = new NodeFileSystem();
-    writeFileSync(`${root}/target`, 'secret');
-    symlinkSync(`${root}/target`, `${root}/link`);
-    symlinkSync(`${root}/nothing`, `${root}/dangling`);
-    execFileSync('mkfifo', [`${root}/pipe`]);
-    for (const mode of ['read', 'readWrite'] as const) {
-      expect(() => fs.open(`${root}/link`, mode)).toThrow(/ELOOP/);
-      expect(() => fs.open(`${root}/pipe`, mode)).toThrow(/it is not a regular file|ENXIO/);
-    }
-    expect(() => fs.open(`${root}/dangling`, 'create')).toThrow(/EEXIST/);
-    expect(fs.exists(`${root}/dangling`)).toBe(true);
-    dispose();
-  });
+  test(
+    'open() rejects symbolic links, including dangling ones, and does not hang on a pipe',
+    requirePrograms('mkfifo'),
+    () => {
+      const { root, dispose } = createTemporaryDirectory();
+      const fs = new NodeFileSystem();
+      writeFileSync(`${root}/target`, 'secret');
+      symlinkSync(`${root}/target`, `${root}/link`);
+      symlinkSync(`${root}/nothing`, `${root}/dangling`);
+      execFileSync('mkfifo', [`${root}/pipe`]);
+      for (const mode of ['read', 'readWrite'] as const) {
+        expect(() => fs.open(`${root}/link`, mode)).toThrow(/ELOOP/);
+        expect(() => fs.open(`${root}/pipe`, mode)).toThrow(/it is not a regular file|ENXIO/);
+      }
+      expect(() => fs.open(`${root}/dangling`, 'create')).toThrow(/EEXIST/);
+      expect(fs.exists(`${root}/dangling`)).toBe(true);
+      dispose();
+    },
+  );
 
   test('remove() leaves a file intact for readers that have it open', () => {
     const { root, dispose } = createTemporaryDirectory();
