@@ -3,16 +3,13 @@
  * be built elsewhere and renamed. The cluster is built in a staging folder inside it instead. No store starts while that folder
  * exists (see cluster/directory-lock.ts), so its removal is what completes the restore.
  */
-import { statSync } from 'node:fs';
+import { lstatSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { DirectoryLock, RESTORE_STAGING_NAME } from '../cluster/directory-lock.ts';
+import { DirectoryLock, RESTORED_NAME_PATTERN, RESTORE_STAGING_NAME } from '../cluster/directory-lock.ts';
 import { isIgnoredInNewDirectory } from '../storage/data-directory.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../storage/fs.ts';
 import { CommandError } from './failure.ts';
 import { rejectIfPlanted } from './output-file.ts';
-
-/** Matches what a restore moves out of its staging folder. */
-const RESTORED_NAME = /^(?:cluster\.json|node-\d+)$/;
 
 const fs = new NodeFileSystem();
 
@@ -30,7 +27,7 @@ export function checkRestoreDirectory(directory: string): void {
 function isOccupied(directory: string): boolean {
   const names = fs.list(directory).filter((name) => !isIgnoredInNewDirectory(name));
   if (!names.includes(RESTORE_STAGING_NAME)) return names.length > 0;
-  return names.some((name) => name !== RESTORE_STAGING_NAME && !RESTORED_NAME.test(name));
+  return names.some((name) => name !== RESTORE_STAGING_NAME && !RESTORED_NAME_PATTERN.test(name));
 }
 
 /**
@@ -51,6 +48,7 @@ export async function fillRestoreDirectory<T>(directory: string, build: (staging
 async function stageAndCommit<T>(directory: string, build: (staging: string) => Promise<T>): Promise<T> {
   const staging = join(directory, RESTORE_STAGING_NAME);
   fs.makeDirectory(staging);
+  checkStaging(staging);
   fs.syncDirectory(directory);
   removePartialData(directory, staging);
 
@@ -70,9 +68,16 @@ async function stageAndCommit<T>(directory: string, build: (staging: string) => 
   return result;
 }
 
+/** A restore deletes what is in its staging folder and beside it, so it must not take a link or a stranger's folder for one. */
+function checkStaging(staging: string): void {
+  const stats = lstatSync(staging);
+  if (!stats.isDirectory()) throw new CommandError('bad_request', `Cannot use "${staging}": it is not a directory`);
+  rejectIfPlanted(staging, stats);
+}
+
 function removePartialData(directory: string, staging: string): void {
   for (const name of fs.list(staging)) removePath(join(staging, name));
   for (const name of fs.list(directory)) {
-    if (RESTORED_NAME.test(name)) removePath(join(directory, name));
+    if (RESTORED_NAME_PATTERN.test(name)) removePath(join(directory, name));
   }
 }

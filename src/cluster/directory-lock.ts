@@ -1,6 +1,7 @@
 /**
  * The lock of a data directory. One process holds it at a time, even across the containers of a machine. The lock is a Unix
- * socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens.
+ * socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens. `cp -a`, `tar` and `rsync` cope with such a file,
+ * but Node.js's `fs.cp()` does not.
  *
  * A contender (a process that wants the lock) connects to that socket. The kernel accepts the connection as long as the holder
  * lives, even if the holder is stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only
@@ -48,6 +49,8 @@ const LOCK_NAME_PATTERN = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([
 const HOST_CHARACTERS_MAX = 40;
 /** A directory contains a folder of this name from the start of a restore until it is complete. */
 export const RESTORE_STAGING_NAME = 'restore-incomplete';
+/** Matches what a restore moves out of its staging folder. */
+export const RESTORED_NAME_PATTERN: RegExp = /^(?:cluster\.json|node-\d+)$/;
 
 /** A process that uses a data directory. */
 export interface LockHolder {
@@ -160,7 +163,11 @@ export class DirectoryLock {
 /** Rejects the target of an unfinished restore, the directories of its nodes, and everything in its staging folder. */
 function rejectIncompleteRestore(directory: string): void {
   const parent = dirname(resolve(directory));
-  const hasStaging = [directory, parent].some((path) => existsSync(`${path}/${RESTORE_STAGING_NAME}`));
+  const name = basename(resolve(directory));
+  // Other users may share the parent. A staging folder there says nothing about directories that no restore creates.
+  const mayBePartOfRestore = name === RESTORE_STAGING_NAME || RESTORED_NAME_PATTERN.test(name);
+  const possibleTargets = mayBePartOfRestore ? [directory, parent] : [directory];
+  const hasStaging = possibleTargets.some((path) => existsSync(`${path}/${RESTORE_STAGING_NAME}`));
   if (!hasStaging && basename(parent) !== RESTORE_STAGING_NAME) return;
 
   const remedy = 'if it was interrupted, run "oxide-kv snapshot restore" again';

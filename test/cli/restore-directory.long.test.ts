@@ -1,5 +1,5 @@
 /** A restore works in place, and an interrupted one leaves nothing that starts as a store. */
-import { cpSync, mkdirSync, readdirSync, statSync } from 'node:fs';
+import { chmodSync, chownSync, cpSync, mkdirSync, readdirSync, statSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryLock, RESTORE_STAGING_NAME } from '../../src/cluster/directory-lock.ts';
@@ -7,6 +7,7 @@ import { Cluster } from '../../src/index.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { temporaryDirectory } from '../cluster/support.ts';
 import { readKeyValues } from '../fixtures/copy.ts';
+import { skipBecause } from '../support/requirements.ts';
 import { backupFile, runCommand, useBackup } from './snapshot-suite.ts';
 
 useBackup();
@@ -55,3 +56,39 @@ test('a restore that is killed after any rename starts nowhere, and can be repea
     await expectRestore(copy);
   }
 });
+
+test('a staging folder in a shared parent does not keep unrelated stores from starting', async () => {
+  const shared = temporaryDirectory();
+  mkdirSync(join(shared, RESTORE_STAGING_NAME));
+
+  const lock = await DirectoryLock.take(join(shared, 'store'));
+  lock.release();
+  expect(readdirSync(shared)).toContain('store');
+});
+
+test('a restore deletes nothing through a link that is named like its staging folder', async () => {
+  const victim = temporaryDirectory();
+  mkdirSync(join(victim, 'precious'));
+  const directory = temporaryDirectory();
+  symlinkSync(victim, join(directory, RESTORE_STAGING_NAME));
+
+  const { err } = await runCommand(['snapshot', 'restore', backupFile, '--data', directory]);
+  expect(readdirSync(victim)).toEqual(['precious']);
+  expect(err).toContain('not a directory');
+});
+
+test(
+  "a stranger's staging folder does not make a restore replace a store",
+  skipBecause(process.getuid?.() === 0 ? undefined : 'needs root, to act as two users'),
+  async () => {
+    const directory = temporaryDirectory();
+    chmodSync(directory, 0o1777);
+    mkdirSync(join(directory, 'node-1', 'precious'), { recursive: true });
+    mkdirSync(join(directory, RESTORE_STAGING_NAME));
+    chownSync(join(directory, RESTORE_STAGING_NAME), 61_001, 61_001);
+
+    const { err } = await runCommand(['snapshot', 'restore', backupFile, '--data', directory]);
+    expect(readdirSync(join(directory, 'node-1'))).toEqual(['precious']);
+    expect(err).toContain('belongs to another user');
+  },
+);
