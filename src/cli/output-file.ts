@@ -18,7 +18,7 @@ import {
   statSync,
   writeSync,
 } from 'node:fs';
-import { dirname, isAbsolute, join } from 'node:path';
+import { basename, dirname, isAbsolute, join } from 'node:path';
 import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { discardPath, renamePath } from '../storage/fs.ts';
 import type { Context, StopSignal } from './command.ts';
@@ -74,15 +74,30 @@ export function openOutput(path: string, context: Context, signal: StopSignal): 
  * @throws CommandError if another user has put one of the links into a shared directory
  */
 export function resolveLinks(path: string): string {
+  rejectPlantedLinks(path, new Set());
+
   let target = path;
   for (let linkCount = 0; linkCount < SYMLINKS_MAX; linkCount++) {
-    for (let parent = dirname(target); parent !== dirname(parent); parent = dirname(parent)) readTrustedLink(parent);
-
     const next = readTrustedLink(target);
     if (next === undefined) break;
     target = isAbsolute(next) ? next : join(dirname(target), next);
   }
   return target;
+}
+
+/** Checks each link on the way to `path`, and each link on the way to their targets. `visitedLinks` ends a cycle. */
+function rejectPlantedLinks(path: string, visitedLinks: Set<string>): void {
+  for (let part = path; part !== dirname(part); part = dirname(part)) {
+    // With a trailing slash, the system would describe the target instead of the link.
+    const target = readTrustedLink(part.replace(/\/+$/, ''));
+    if (target === undefined) continue;
+
+    const parent = realpathSync.native(dirname(part));
+    const link = join(parent, basename(part));
+    if (visitedLinks.has(link)) continue;
+    visitedLinks.add(link);
+    rejectPlantedLinks(isAbsolute(target) ? target : `${parent}/${target}`, visitedLinks);
+  }
 }
 
 /** Returns the target of a symbolic link, or undefined if `path` is none. Throws if the link {@link isPlanted}. */

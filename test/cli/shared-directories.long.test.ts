@@ -56,6 +56,14 @@ describe(
       }
       expect(readFileSync(victim, 'utf8')).toBe('unchanged');
     });
+
+    test.each(['', '/', '/.'])("is not written through our own link to a stranger's link%s", async (suffix) => {
+      const directoryLink = plant((path) => symlinkSync(temporaryDirectory(), path));
+      const ownLink = join(temporaryDirectory(), 'backups');
+      symlinkSync(directoryLink + suffix, ownLink);
+
+      await expect(save(join(ownLink, 'file'))).rejects.toThrow('belongs to another user');
+    });
   },
 );
 
