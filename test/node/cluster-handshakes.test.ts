@@ -77,6 +77,18 @@ describe('handshakes in a cluster', () => {
   });
 });
 
+test('a member that dies before it has opened its client port keeps its last client address', () => {
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+  cluster.runUntilElected();
+  for (const address of ['old:9001', '']) {
+    cluster.host(3).runningNode.setClientAddress(address);
+    cluster.run(cluster.nowMs + 500);
+  }
+
+  cluster.cutPower(3);
+  expect(cluster.host(1).runningNode.status().members.at(-1)).toMatchObject({ id: 3, client: 'old:9001' });
+});
+
 test('a restarted node still lists the last client address of a member that is down', () => {
   const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
   cluster.runUntilElected();
