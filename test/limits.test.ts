@@ -92,7 +92,7 @@ test('each row of the table of limits has the numbers of the code', () => {
     'connections to a node': [SERVER_LIMITS.connectionsMax],
     'connections from one remote machine': [SERVER_LIMITS.connectionsPerAddressMax],
     'an idle connection without a watch': [SERVER_LIMITS.idleMs],
-    'a pause within a request': [SERVER_LIMITS.partialRequestMs],
+    'a JSON line, HTTP headers, or a pause within a body': [SERVER_LIMITS.partialRequestMs],
     'the headers of an HTTP/1.1 request': [HEADERS_MAX, FIELDS_BYTES_MAX],
     'pending requests and unread responses of all clients': [SERVER_LIMITS.memoryBudgetBytes],
     'a client that reads nothing while others wait for memory': [

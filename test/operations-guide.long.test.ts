@@ -1,5 +1,5 @@
 /** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
@@ -180,6 +180,7 @@ describe('with one machine', requireLinux('bash', 'curl', 'etcd', 'etcdctl'), ()
     const away = readBlock('move-addresses');
     await finishMove(away, await startMirror(away, etcdAddress));
     expect(await readData(etcdAddress)).toEqual(firstData);
+    for (const name of ['expiring.jsonl', 'old.txt']) expect(statSync(join(folder, name)).mode & 0o077).toBe(0);
 
     // The new store is emptied as the guide says, and has some keys again when the second mirror begins.
     const secondData = await fill(etcdAddress, 1500);
