@@ -37,7 +37,7 @@ describe('oxide-kv inspect', () => {
       out: [
         `Data directory ${path}`,
         '  owner       node 1 of cluster "test", directory id directory1',
-        '  format      6, engine memory',
+        '  format      7, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
