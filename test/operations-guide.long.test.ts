@@ -106,6 +106,11 @@ async function fill(address: string, userCount = 20): Promise<readonly string[]>
   return data;
 }
 
+async function startStore(): Promise<readonly string[]> {
+  await runWithServers(readBlock('serve'));
+  return await fill(storeAddress);
+}
+
 async function launchEtcd(): Promise<void> {
   stopAfterTest(startEtcd(join(folder, 'etcd-data'), firstPort + 8));
   await expect.poll(async () => (await fetch(`http://${etcdAddress}/health`)).ok).toBe(true);
@@ -143,11 +148,6 @@ test('each client reaches a store with TLS', requireLinux('bash', 'openssl', 'et
 });
 
 describe('with one machine', requireLinux('bash', 'curl', 'etcd', 'etcdctl'), () => {
-  async function startStore(): Promise<readonly string[]> {
-    await runWithServers(readBlock('serve'));
-    return await fill(storeAddress);
-  }
-
   test('the probes pass, and an import brings back what was exported', async () => {
     const data = await startStore();
     expect((await runShell(readBlock('probes'))).match(/200 OK/g)).toHaveLength(2);

@@ -19,7 +19,7 @@ import type { Server } from 'node:net';
 import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
-import { join, basename, dirname, resolve } from 'node:path';
+import { basename, dirname, join, resolve as resolvePath } from 'node:path';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
@@ -162,8 +162,8 @@ export class DirectoryLock {
 
 /** Rejects the target of an unfinished restore, the directories of its nodes, and everything in its staging folder. */
 function rejectIncompleteRestore(directory: string): void {
-  const parent = dirname(resolve(directory));
-  const name = basename(resolve(directory));
+  const parent = dirname(resolvePath(directory));
+  const name = basename(resolvePath(directory));
   // Other users may share the parent. A staging folder there says nothing about directories that no restore creates.
   const mayBePartOfRestore = name === RESTORE_STAGING_NAME || RESTORED_NAME_PATTERN.test(name);
   const possibleTargets = mayBePartOfRestore ? [directory, parent] : [directory];
