@@ -26,6 +26,7 @@ export const K_PREFIX = createPrefixRange('k');
 export class Replica {
   readonly machine: StateMachine;
   skippedVersionCount = 0;
+  skippedValueBytes = 0;
   readonly #lsm: LsmStore | undefined;
   readonly engine: VersionEngine;
 
@@ -36,6 +37,7 @@ export class Replica {
     engine.scan = (range, revision, onSkip) =>
       scan(range, revision, (version: Version) => {
         this.skippedVersionCount += 1;
+        this.skippedValueBytes += version.value.length;
         return onSkip?.(version) === true;
       });
     this.engine = engine;

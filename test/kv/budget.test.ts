@@ -130,12 +130,13 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
   it('reads large old versions only once per revision, and sees the changes to the keys between them', () => {
     const replica = new Replica(engine).putKeys(10, 'v'.repeat(20_000)).putKeys(10);
     replica.flushAndCompact();
-    replica.skippedVersionCount = 0;
+    replica.skippedValueBytes = 0;
     const getSpy = vi.spyOn(replica.engine, 'get');
     const reads = Array.from({ length: 40 }, () => readRange());
     const changes = [deleteRange({ start: formatKey(3), end: formatKey(5) }), createPut(formatKey(7), 'new')];
     const result = replica.apply(txn(PUT_X, ...reads, ...changes, ...reads), {});
-    expect(replica.skippedVersionCount).toBeLessThan(150);
+    // The transaction reads two revisions. Its own small tombstones are too cheap to be remembered as gaps.
+    expect(replica.skippedValueBytes).toBeLessThan(3 * 10 * 20_000);
     expect(getSpy.mock.calls.length).toBeLessThan(50);
     expect(result.kind === 'txn' && result.responses.at(-1)).toEqual(replica.machine.query(readRange()));
   });
