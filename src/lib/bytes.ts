@@ -128,6 +128,16 @@ export function isAscii(text: string): boolean {
   return ASCII.test(text);
 }
 
+/** V8 represents a substring of at least this length as a view, which keeps the whole original string alive. */
+const STRING_VIEW_LENGTH_MIN = 13;
+
+/** Returns an equal string that does not keep alive the larger string from which `text` was cut. */
+export function detachString(text: string): string {
+  if (text.length < STRING_VIEW_LENGTH_MIN) return text;
+  // Unlike `+`, `join` copies the characters.
+  return [text.slice(0, 1), text.slice(1)].join('');
+}
+
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a, b) === 0;
 }

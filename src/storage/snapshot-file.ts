@@ -185,7 +185,8 @@ export class SnapshotFile {
   }
 
   /**
-   * Yields the lines between the header and the end line, reading them on demand.
+   * Yields the lines between the header and the end line, reading them on demand. A line, and any substring of it, may
+   * keep its whole slice in memory.
    *
    * @throws CorruptionError like {@link read}, and for a line that is not UTF-8
    */
@@ -195,10 +196,12 @@ export class SnapshotFile {
     let lineNumber = 1;
     for (let offset = 0; offset < endLineOffset; offset += SNAPSHOT_SLICE_BYTES) {
       const bytes = this.read(offset).subarray(0, endLineOffset - offset);
+      // Converting and searching the slice as a whole is faster than converting each line.
+      const sliceText = readLatin1(bytes, 0, bytes.length);
       let start = 0;
-      for (let lineEnd = bytes.indexOf(NEWLINE); lineEnd >= 0; lineEnd = bytes.indexOf(NEWLINE, start)) {
+      for (let lineEnd = sliceText.indexOf('\n'); lineEnd >= 0; lineEnd = sliceText.indexOf('\n', start)) {
         // Nearly all lines are ASCII and lie within one slice, so they need no decoder.
-        const text = readLatin1(bytes, start, lineEnd);
+        const text = sliceText.slice(start, lineEnd);
         if (lineNumber > 1 && parts.length === 0 && isAscii(text)) yield text;
         else if (lineNumber > 1) yield this.#decodeLine([...parts, bytes.subarray(start, lineEnd)], lineNumber);
         start = lineEnd + 1;

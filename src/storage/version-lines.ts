@@ -8,6 +8,7 @@
  * Keys and values that are not readable text are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
  * to 2^53. Each version has exactly one valid encoding.
  */
+import { detachString } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { decodeJsonBytes, encodeJsonBytes, PLAIN_TEXT_PATTERN, measureExcessBytes } from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
@@ -15,7 +16,7 @@ import { type Version, compareVersions } from './version-engine.ts';
 
 /** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
 const PLAIN_LINE_PATTERN =
-  /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"subRevision":(?:0|[1-9]\d{0,14}),"createRevision":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
+  /^\{"key":"([ !#-[\]-~]*)","value":"([ !#-[\]-~]*)","revision":([1-9]\d{0,14}),"subRevision":(0|[1-9]\d{0,14}),"createRevision":([1-9]\d{0,14}),"version":([1-9]\d{0,14})\}$/;
 
 /** Returns what the escapes of a version add to a checkpoint, beyond the size of its key and value in base64. */
 export function measureEscapes({ key, value, lease }: Version): number {
@@ -68,13 +69,35 @@ export function* readVersions(
  * @throws CorruptionError unless the line is exactly what {@link formatVersion} writes
  */
 export function parseVersion(line: string, lineNumber: number): Version {
+  const parsed = parsePlainLine(line) ?? parseJsonLine(line, lineNumber);
+  const { revision, createRevision, version } = parsed;
+  const isConsistent = revision > 0 && createRevision <= revision && createRevision > 0 === version > 0;
+  if (!isConsistent) throw createCorruptionError(lineNumber, 'it is not a version');
+  return parsed;
+}
+
+/** Parses a line if it matches `PLAIN_LINE_PATTERN`. This avoids `JSON.parse`, the largest cost of loading a snapshot. */
+function parsePlainLine(line: string): Version | undefined {
+  const match = PLAIN_LINE_PATTERN.exec(line);
+  if (match === null) return undefined;
+  return {
+    key: detachString(match[1] ?? ''),
+    revision: Number(match[3]),
+    subRevision: Number(match[4]),
+    createRevision: Number(match[5]),
+    version: Number(match[6]),
+    lease: 0n,
+    value: detachString(match[2] ?? ''),
+  };
+}
+
+function parseJsonLine(line: string, lineNumber: number): Version {
   const fields = parseJson(line);
   if (!isObject(fields)) throw createCorruptionError(lineNumber, 'it is not a JSON object');
-  const isPlain = PLAIN_LINE_PATTERN.test(line);
-  const decode = isPlain ? String : decodeJsonBytes;
-  const key = decode(fields['key']);
+
+  const key = decodeJsonBytes(fields['key']);
   const { revision, subRevision, createRevision = 0, version = 0, lease = '0' } = fields;
-  const value = version === 0 ? '' : decode(fields['value']);
+  const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
   const hasValidTypes =
     isNatural(revision) &&
     isNatural(subRevision) &&
@@ -83,6 +106,7 @@ export function parseVersion(line: string, lineNumber: number): Version {
     isLeaseId(lease);
   if (key === undefined || value === undefined || !hasValidTypes)
     throw createCorruptionError(lineNumber, 'it is not a version');
+
   const parsed = {
     key,
     revision,
@@ -92,11 +116,8 @@ export function parseVersion(line: string, lineNumber: number): Version {
     lease: lease === '0' ? 0n : BigInt(lease),
     value,
   };
-  const isConsistent = revision > 0 && createRevision <= revision && createRevision > 0 === version > 0;
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text.
-  // Formatting takes several times as long as matching `PLAIN_LINE_PATTERN`, so the pattern is tried first.
-  if (!isConsistent || !(isPlain || formatVersion(parsed) === line))
-    throw createCorruptionError(lineNumber, 'it is not a version');
+  if (formatVersion(parsed) !== line) throw createCorruptionError(lineNumber, 'it is not a version');
   return parsed;
 }
 
