@@ -27,11 +27,11 @@ function listProcesses(): string {
   return execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' });
 }
 
-/** Starts the benchmark, with ports for two stores. */
+/** Starts the benchmark, with ports for two stores and no rest between the restarts. */
 async function startBench(options: string, env = process.env) {
   const data = createDirectory();
   const port = await findFreePorts(2 * PORT_COUNT);
-  const args = [BUNDLE, `--data=${data}`, `--port=${port}`, ...options.split(' ')];
+  const args = [BUNDLE, `--data=${data}`, `--port=${port}`, '--rest=0', ...options.split(' ')];
   const child = spawn(process.execPath, args, { cwd: ROOT, env });
   onTestFinished(() => void child.kill());
   const output = { stdout: '', stderr: '' };
@@ -54,7 +54,7 @@ test(
     );
     expect(await exitCode, output.stderr).toBe(0);
     const [comparison = '', details = ''] = output.stdout.split('\n\n');
-    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(12);
+    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(14);
     expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(27);
     expect(readdirSync(data)).toEqual([]);
   },

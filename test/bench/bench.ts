@@ -17,13 +17,14 @@ their default settings, and values have 100 bytes. It needs Linux, etcd and h2lo
 
 First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow:
 the leader is killed with SIGKILL, or frozen with SIGSTOP.
-Then each store in turn is filled with keys, read, watched, and restarted after SIGKILL.
+Then each store in turn is filled with keys, read, watched, and restarted after SIGKILL: at once, and again after a rest.
+Last, a new store lists a few keys that were written many times.
 With several rounds, their lowest and highest figures follow the median. Where ranges overlap, a difference may be noise.
 A measurement that fails says so in its cell, and makes the exit code 1.
 
 Examples:
   npm run bench
-  npm run bench -- --keys 20000 --rounds 1
+  npm run bench -- --keys 20000 --rounds 1 --rest 0
   npm run bench -- --stores memory,lsm --baseline ../older-clone --rounds 7 --fills 0`;
 
 const args = readArguments('bench', DESCRIPTION, {
@@ -34,6 +35,7 @@ const args = readArguments('bench', DESCRIPTION, {
   warm: { help: 'seconds of each load on each store before the first round, for the JIT compiler', value: '5' },
   keys: { help: 'keys in a filled store', value: '1000000' },
   fills: { help: 'rounds of filling, reading and restarting; 0 skips them', value: '1' },
+  rest: { help: 'seconds without requests before the second restart', value: '60' },
   port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
   data: { help: 'where the files go', value: tmpdir() },
 });
@@ -43,6 +45,7 @@ const settings = {
   warmSeconds: args.decimal('warm'),
   keys: args.number('keys'),
   fills: args.number('fills'),
+  restSeconds: args.decimal('rest'),
 };
 
 interface Contestant extends Column {
@@ -68,6 +71,7 @@ const LOADS = [
 /** The time limit of a measurement. Filling a store may take three times as long. */
 const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6) + Math.max(settings.seconds, settings.warmSeconds);
 const MISSED_KEYS = 60_000;
+const BUSY_WRITES = 40_000;
 const PROGRESS_INTERVAL_MS = 5000;
 
 function exitWithError(code: number, message: string): never {
@@ -271,11 +275,32 @@ async function measureFilledStore(entry: Entry): Promise<void> {
   const missedKeys = Math.min(keys, MISSED_KEYS);
   const watchRow = { label: `resumed watch, ${formatNumber(missedKeys)} missed of ${size}, ms` };
   await measure(entry, [watchRow], () => large.measureResumedWatch(cluster, missedKeys));
-  await measure(
-    entry,
-    [{ label: `restart with ${size}, s` }],
-    async () => (await large.measureRestart(cluster)) / 1000,
-  );
+  await measureRestarts(entry, size);
+}
+
+async function measureRestarts(entry: Entry, size: string): Promise<void> {
+  const { cluster } = entry;
+  const { restSeconds } = settings;
+  const restart = async (): Promise<number> => (await large.measureRestart(cluster)) / 1000;
+  await measure(entry, [{ label: `restart with ${size}, after the writes, s` }], restart);
+
+  const restAndRestart = async (): Promise<number> => {
+    // The rest begins when the slowest node has replayed its log.
+    await cluster.findLeader();
+    report(entry, `resting for ${restSeconds} s`);
+    await sleep(restSeconds * 1000);
+    return restart();
+  };
+  const restRow = { label: `restart with ${size}, after ${restSeconds} s at rest, s` };
+  await measure(entry, [restRow], restAndRestart, restSeconds + 2 * LIMIT_SECONDS);
+}
+
+/** This cluster is new, so that the figure depends only on the history of the listed keys. */
+async function measureBusyKeys(contestant: Contestant): Promise<void> {
+  const entry = start(contestant);
+  const row = { label: `list of ${large.BUSY_KEYS} keys after ${formatNumber(BUSY_WRITES)} writes to them, ms` };
+  await measure(entry, [row], () => large.measureBusyList(entry.cluster, BUSY_WRITES));
+  await entry.cluster.kill();
 }
 
 function printResults(): void {
@@ -307,5 +332,6 @@ for (let round = 0; round < settings.fills; round++)
     const entry = start(contestant);
     await measureFilledStore(entry);
     await entry.cluster.kill();
+    await measureBusyKeys(contestant);
   }
 printResults();

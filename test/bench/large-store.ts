@@ -17,6 +17,7 @@ import { VALUE, put } from './requests.ts';
 import { NODE_IDS, STATUS, type StoreCluster } from './store-cluster.ts';
 
 export const PAGE_KEYS = 500;
+export const BUSY_KEYS = 128;
 const ALL_KEYS = { key: 'k/', range_end: 'k0' };
 /** A sixteenth of the keys. With a million keys, that is a response of 8 MB. */
 const SOME_KEYS = { key: 'k/0', range_end: 'k/1' };
@@ -33,6 +34,14 @@ function formatKey(index: number): string {
 
 function createRange(fields: DeepPartial<TypeOf<typeof RangeRequest>>): GrpcRequest {
   return createRequest('KV/Range', RangeRequest, { ...ALL_KEYS, ...fields });
+}
+
+/** Creates a transaction that writes `count` keys. */
+function createPuts(firstIndex: number, count: number): GrpcRequest {
+  const success = Array.from({ length: count }, (_, i) => ({
+    request_put: { key: formatKey(firstIndex + i), value: VALUE },
+  }));
+  return createRequest('KV/Txn', TxnRequest, { success });
 }
 
 /** Repeats `step` with short pauses until `work` has ended. */
@@ -53,10 +62,8 @@ export async function fill(cluster: StoreCluster, keys: number, onProgress: (sto
     while (nextIndex < keys) {
       const firstIndex = nextIndex;
       nextIndex = Math.min(keys, firstIndex + TXN_OPERATIONS_MAX);
-      const success = Array.from({ length: nextIndex - firstIndex }, (_, i) => ({
-        request_put: { key: formatKey(firstIndex + i), value: VALUE },
-      }));
-      const request = createRequest('KV/Txn', TxnRequest, { success });
+      const count = nextIndex - firstIndex;
+      const request = createPuts(firstIndex, count);
       // An election fails the pending transactions, and repeating them does no harm.
       for (let attempt = 1; ; attempt++) {
         try {
@@ -67,7 +74,7 @@ export async function fill(cluster: StoreCluster, keys: number, onProgress: (sto
           await sleep(500);
         }
       }
-      onProgress((storedCount += success.length));
+      onProgress((storedCount += count));
     }
   };
   await Promise.all(Array.from({ length: FILL_IN_FLIGHT }, write));
@@ -84,7 +91,27 @@ export async function measureWarmPage(cluster: StoreCluster, keys: number): Prom
   const { kvs, count } = await readFirstPage(connection);
   if (count !== keys || kvs.length !== Math.min(keys, PAGE_KEYS))
     throw new Error(`the page has ${kvs.length} of ${count} keys`);
-  const request = createRange({ limit: PAGE_KEYS });
+  return measureMedianMs(connection, createRange({ limit: PAGE_KEYS }));
+}
+
+/** Spreads `writes` writes over a few keys of an empty store, and returns the median milliseconds for a list of them. */
+export async function measureBusyList(cluster: StoreCluster, writes: number): Promise<number> {
+  const connection = cluster.connect(await cluster.findLeader());
+  for (let writesLeft = writes; writesLeft > 0; writesLeft -= BUSY_KEYS) {
+    await connection.call(createPuts(0, Math.min(BUSY_KEYS, writesLeft)));
+  }
+
+  const request = createRange({});
+  const { kvs } = RangeResponse.decode(await connection.call(request));
+  const versions = kvs.reduce((sum, { version }) => sum + version, 0);
+  if (kvs.length !== BUSY_KEYS || versions !== writes) {
+    throw new Error(`the list has ${kvs.length} keys with ${versions} versions`);
+  }
+
+  return measureMedianMs(connection, request);
+}
+
+async function measureMedianMs(connection: Connection, request: GrpcRequest): Promise<number> {
   const endMs = performance.now() + PAGE_SAMPLES.enoughMs;
   const micros: number[] = [];
   while (micros.length < (performance.now() < endMs ? PAGE_SAMPLES.max : PAGE_SAMPLES.min)) {
