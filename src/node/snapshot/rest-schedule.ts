@@ -42,7 +42,10 @@ export class RestSchedule {
    */
   isDue(loggedBytes: number, snapshotBytes: number, nowMs: number): boolean {
     const isLogLarge = loggedBytes >= Math.max(LOG_BYTES_MIN, snapshotBytes * LOG_RATIO_MIN);
-    const isAtRest = nowMs >= this.#quietSinceMs + REST_MS;
-    return isLogLarge && isAtRest && nowMs >= this.#lastSnapshotMs + INTERVAL_MS_MIN;
+    return isLogLarge && this.isAtRest(nowMs) && nowMs >= this.#lastSnapshotMs + INTERVAL_MS_MIN;
+  }
+
+  isAtRest(nowMs: number): boolean {
+    return nowMs >= this.#quietSinceMs + REST_MS;
   }
 }

@@ -66,6 +66,29 @@ test.for([
   expect(snapshotIndexes.size - 1).toBe(snapshots);
 });
 
+test.for([
+  { name: 'is written without pauses', valueBytes: 1, isSaved: true },
+  { name: 'pauses when writes resume', valueBytes: 100_000, isSaved: false },
+])('a snapshot at rest $name', ({ valueBytes, isSaved }) => {
+  const solo = startNode();
+  write(solo, 32, MIB / 8);
+  solo.nowMs += 30_000;
+  solo.node.turn(solo.nowMs);
+
+  // A pause is a multiple of the time that a slice took, so this clock advances whenever it is read.
+  let { nowMs } = solo;
+  Object.defineProperty(solo, 'nowMs', {
+    get: () => (nowMs += 0.01),
+    set: (ms: number) => {
+      nowMs = ms;
+    },
+  });
+  write(solo, 1, valueBytes);
+
+  expect(solo.node.status().snapshotIndex > 0).toBe(isSaved);
+  expect(savesWithin(solo, 1)).toBe(!isSaved);
+});
+
 test('a log that was replayed at a restart causes a snapshot at rest', () => {
   const solo = startNode();
   write(solo, 4, MIB);
