@@ -34,7 +34,7 @@ describe('a newer format', () => {
     writeChecksummedJson(fs, 'data', 'node.json', { format: 9 });
     expect(() => readChecksummedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
-        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 6; upgrade oxide-kv',
+        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 7; upgrade oxide-kv',
       ),
     );
   });
@@ -57,7 +57,7 @@ describe('a newer format', () => {
 
   test('is rejected in cluster.json', () => {
     expect(() => openCluster(9)).toThrow(
-      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 6; upgrade oxide-kv$/,
+      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 7; upgrade oxide-kv$/,
     );
   });
 });

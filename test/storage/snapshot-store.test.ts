@@ -319,10 +319,10 @@ describe('SnapshotStore', () => {
   test('explains why it rejects a snapshot with a newer format', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 5, more: true }, ['a']));
+    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 6, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
-      /^Cannot open snapshot ".*9.jsonl": it has format 5, but this program supports only formats up to 4; upgrade oxide-kv$/,
+      /^Cannot open snapshot ".*9.jsonl": it has format 6, but this program supports only formats up to 5; upgrade oxide-kv$/,
     );
   });
 
