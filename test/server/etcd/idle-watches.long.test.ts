@@ -2,9 +2,10 @@
 import { expect, test } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
+import type { TestControls } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
-import { Client } from './watch-fixture.ts';
+import { Client, FakeWatchService, MIB } from './watch-fixture.ts';
 
 const LIMITS = { historyRevisions: 200, historyBytesMax: 1_000_000 };
 const LARGE_VALUE = 'v'.repeat(50_000);
@@ -73,11 +74,69 @@ test('a watch that filters out all changes is idle, and one that gets them is no
 });
 
 test("a client's compaction sends no empty response", () => {
-  const store = new WatchedStore();
-  for (let revision = 2; revision < 45; revision++) {
-    for (const operation of [createPut('busy', ''), { kind: 'compact', revision } as const]) {
-      store.network.submitAndWait(store.leader.id, createWriteRequest(operation));
-    }
+  const service = new FakeWatchService();
+  const client = new Client(service);
+  client.createWatch({ key: 'quiet' });
+  // This stays just under a quarter of the revisions that the fake node retains.
+  for (let revision = 2; revision < 245; revision++) {
+    service.put('busy');
+    service.apply({ kind: 'compact', revision });
+    service.runUntilIdle();
   }
-  expect(store.client.responses).toMatchObject([{ created: true }]);
+  expect(client.responses).toMatchObject([{ created: true }]);
+});
+
+test('a watch that resumes before a large deletion is told the revision before that deletion is compacted', () => {
+  const store = new WatchedStore();
+  store.write(30, (i) => createPut(`cache/${i}`, LARGE_VALUE));
+  const node = store.leader.runningNode;
+  const start = node.summary.revision;
+  store.write(1, () => ({ ...createDelete(''), range: createPrefixRange('cache/') }));
+
+  const client = new Client(node);
+  client.createWatch({ key: 'quiet', start_revision: start });
+  store.wait(11_000);
+  expect(node.summary.compactedRevision).toBe(start + 1);
+  expect(client.responses).toMatchObject([{ created: true }, { header: { revision: start + 1 }, events: [] }]);
+});
+
+/** Writes just over a quarter of the revisions that the fake node retains. */
+function writeOtherKey(service: FakeWatchService): void {
+  for (let i = 0; i < 260; i++) {
+    service.put('other');
+    service.runUntilIdle();
+  }
+}
+
+test('a report that is due while the stream is full follows when the client has read', () => {
+  const service = new FakeWatchService();
+  const client = new Client(service);
+  client.createWatch({ key: 'quiet' });
+  client.unsentBytes = MIB;
+  writeOtherKey(service);
+  expect(client.responses).toHaveLength(1);
+
+  client.read();
+  service.runUntilIdle();
+  expect(client.responses.slice(1)).toMatchObject([{ header: { revision: service.summary.revision }, events: [] }]);
+});
+
+test('the test server sends no empty response where a node does', () => {
+  const testControls: TestControls = {
+    firstMemberName: undefined,
+    advertisedUrls: [],
+    noSpaceAlarms: new Set(),
+    progressIntervalMs: undefined,
+    isDown: () => false,
+    runScript: () => expect.fail('A watch runs no script'),
+    scheduleEvery: () => expect.fail('The watch has not asked for progress'),
+  };
+  const counts = [{}, { testControls }].map((fields) => {
+    const service = Object.assign(new FakeWatchService(), fields);
+    const client = new Client(service);
+    client.createWatch({ key: 'quiet' });
+    writeOtherKey(service);
+    return client.responses.filter(({ created }) => !created).length;
+  });
+  expect(counts).toEqual([1, 0]);
 });
