@@ -3,7 +3,7 @@ import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import type { Version } from '../../src/storage/version-engine.ts';
+import { type Version, compareRevisions } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -99,6 +99,30 @@ describe('MemoryEngine', () => {
       );
       expect(engine.stats).toEqual({ kind: 'memory', versions: retained.length, bytes });
     }
+  });
+
+  test.each([false, true])('changesByRevision() agrees with changes() across blocks (reloaded: %s)', (isReloaded) => {
+    const engine = new MemoryEngine();
+    const writer = new VersionWriter([engine]);
+    for (let i = 0; i < 4000; i++) {
+      if (i % 4 === 0) writer.nextRevision();
+      if (i % 10 === 9) writer.delete(String(i - 8));
+      else writer.put(String(i), encodeUtf8('x'));
+    }
+    if (isReloaded) engine.replace([...engine.freeze()].flat());
+    engine.compact(400);
+    finishBackgroundWork(engine);
+
+    const range = { start: '1', end: '39' };
+    let comparedCount = 0;
+    for (let after = 400; after <= writer.revision; after += 25) {
+      const versions = engine.changesByRevision(range, after, after + 100);
+      if (versions === undefined) continue;
+      const expected = [...engine.changes(range, after, after + 100)].toSorted(compareRevisions);
+      expect(Array.from(versions, describeVersion)).toEqual(expected.map(describeVersion));
+      comparedCount += 1;
+    }
+    expect(comparedCount).toBeGreaterThan(isReloaded ? 3 : 20);
   });
 
   test('each call of doBackgroundWork() does a bounded amount of work', () => {

@@ -7,7 +7,13 @@ import { expect } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
-import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
+import {
+  type EngineStats,
+  type Version,
+  type VersionEngine,
+  type History,
+  compareRevisions,
+} from '../../src/storage/version-engine.ts';
 
 /** A revision that is higher than every real one, so that a read at it sees the newest data. */
 export const LATEST_REVISION: number = Number.MAX_SAFE_INTEGER;
@@ -297,6 +303,15 @@ export class RandomScenario {
     const range = this.#pickRange();
     const after = this.#pickRevision();
     const upTo = Math.max(after, this.#pickRevision());
+    const byRevision = this.#random.chance(0.5) ? this.#a.engine.changesByRevision?.(range, after, upTo) : undefined;
+    if (byRevision !== undefined) {
+      return {
+        description: `changesByRevision(${JSON.stringify(range)}, ${after}, ${upTo})`,
+        a: byRevision,
+        b: [...this.#b.engine.changes(range, after, upTo)].toSorted(compareRevisions).values(),
+      };
+    }
+
     return {
       description: `changes(${JSON.stringify(range)}, ${after}, ${upTo})`,
       a: this.#a.engine.changes(range, after, upTo),
