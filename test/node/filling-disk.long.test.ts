@@ -1,6 +1,7 @@
 /** A low disk shortens the history and causes no election. A leader with a full disk steps down, and compacts nothing. */
 import { expect, test } from 'vitest';
-import { createPut } from '../../src/kv/operation.ts';
+import { createDelete, createPut } from '../../src/kv/operation.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork, type TestHost } from '../support/node-network.ts';
@@ -60,4 +61,24 @@ test('a shared disk that gradually fills up loses its history, but not its leade
   expect(put(network, leader, 'other')).toMatchObject({ code: 'storage_full' });
   const { summary } = leader.runningNode;
   expect(summary).toMatchObject({ term, leader: leader.id, compactedRevision: summary.revision });
+});
+
+test("a shared disk that the store's own writes fill keeps its leader, and a deletion makes room", () => {
+  const { network, leader } = startCluster();
+  const { term } = leader.runningNode.summary;
+  network.afterTurn = () => {
+    const usedBytes = network.hosts.reduce((sum, { fs }) => sum + fs.usedBytes, 0);
+    for (const host of network.hosts) setFreeBytes(host, 32 * MIB - usedBytes);
+  };
+
+  // Overwrites alone never fill it, although they add up to more than its size.
+  for (let i = 0; i < 170; i++) expect(put(network, leader, 'key')).toMatchObject({ kind: 'done' });
+  for (let i = 0; i < 170; i++) put(network, leader, `data/${i}`);
+  expect(put(network, leader, 'other')).toMatchObject({ code: 'storage_full' });
+
+  const deletion = createWriteRequest({ ...createDelete(''), range: createPrefixRange('data/') });
+  expect(network.submitAndWait(leader.id, deletion)).toMatchObject({ kind: 'done' });
+  network.run(network.nowMs + 15_000);
+  expect(put(network, leader, 'other')).toMatchObject({ kind: 'done' });
+  expect(leader.runningNode.summary).toMatchObject({ term, leader: leader.id });
 });

@@ -89,6 +89,31 @@ test('a small member that is silent stops writes until it is removed', () => {
   expect(ask(PUT)).toMatchObject({ kind: 'done' });
 });
 
+test('a small voter that is silent can be removed from the store that it makes full', () => {
+  const leader = new SoloNode({ memoryBytesMax: 10 * MIB });
+  leader.deliver(2, createHello(2));
+  leader.deliver(3, { ...createHello(3), memoryBytesMax: MIB / 8 });
+  leader.runTurns();
+  const term = leader.becomeLeader();
+  const ask = (request: Request): Reply | undefined => {
+    const replies = leader.submit(request);
+    // Only node 2 answers. It is one entry behind at first, and a change of members may take two entries.
+    for (let round = 0; round < 4; round++) {
+      leader.runTurns();
+      leader.deliverRaft(2, { kind: 'appendReply', term, match: leader.node.status().raft.last.index, round: 0 });
+    }
+    return replies[0];
+  };
+
+  expect(ask(createWriteRequest(createPut('data', 'v'.repeat(MIB / 2))))).toMatchObject({ kind: 'done' });
+  leader.node.onDisconnected(3);
+  leader.runTurns();
+  expect(ask(PUT)).toMatchObject({ code: 'storage_full', message: expect.stringContaining('member remove 3') });
+
+  expect(ask({ kind: 'changeMembers', changes: [{ kind: 'remove', node: 3 }] })).toMatchObject({ kind: 'ok' });
+  expect(ask(PUT)).toMatchObject({ kind: 'done' });
+});
+
 test('a small member stops writes only until onRefused', () => {
   const { leader, ask, connect } = startLeader();
   expect(ask(ADD)).toMatchObject({ kind: 'ok' });

@@ -121,12 +121,12 @@ test.each([false, true])('the history of one large key stays small (deleted in b
 });
 
 test('a defragmentation of the lsm engine returns under steady overwrites', () => {
-  const options = { memtableBytesMax: 16_384, tableBytesMax: 8192, level1Bytes: 65_536 };
+  const options = { memtableBytesMax: 8192, tableBytesMax: 1024, level1Bytes: 16_384 };
   const store = new TestStore({ storage: { kind: 'lsm', options }, historyRevisions: 20 }, [], 0);
-  const overwrite = (i: number): Reply => store.write(createPut(`${(i * 7919) % 500}`, 'v'.repeat(2000)));
-  for (let i = 0; i < 1000; i++) overwrite(i);
+  const overwrite = (i: number): Reply => store.write(createPut(`${(i * 7919) % 100}`, 'v'.repeat(500)));
+  for (let i = 0; i < 200; i++) overwrite(i);
 
   const call = store.network.submit(1, { kind: 'compact' }, { forward: false, isDefragment: true });
-  for (let i = 0; i < 5000 && call.outcome === undefined; i++) overwrite(i);
+  for (let i = 0; i < 400 && call.outcome === undefined; i++) overwrite(i);
   expect(call.outcome).toMatchObject({ kind: 'ok' });
 });
