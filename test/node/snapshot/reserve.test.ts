@@ -29,7 +29,7 @@ test.each([
 
   for (let start = 0; start < 2; start++) {
     network.run(network.nowMs + 1000);
-    const { quotaUsedBytes = 0, dataBytes, walBytes } = host.runningNode.status();
+    const { quotaUsedBytes, dataBytes, walBytes } = host.runningNode.status();
     const reservedBytes = quotaUsedBytes - dataBytes - walBytes;
     expect(reservedBytes).toBeGreaterThan(dataBytes);
     expect(reservedBytes).toBeLessThan(factorMax * VALUE_BYTES + 2 * FIXED_BYTES);
