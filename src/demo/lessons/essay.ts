@@ -16,6 +16,8 @@ export interface Section extends LessonSetup {
   readonly caption: string;
   /** The label of the button that plays the script, if there is no question. */
   readonly action?: string;
+  /** Whether the reader can crash and restart servers in the figure itself. Other figures link to free play. */
+  readonly hasSwitches?: true;
   /** The script lines that the figure plays. In `line => caption`, the caption appears when the line has finished. */
   readonly script: readonly string[];
 }
@@ -65,6 +67,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     prelude: ELECTED,
     caption: 'Five key-value servers, simulated in your browser.',
     action: 'Crash the leader',
+    hasSwitches: true,
     script: ['crash n1 => n1 has crashed. There is no leader.', 'run until leader n2 => n2 is the new leader.'],
     explanation:
       'The other four chose a new leader, with nothing but messages that can be late or lost. The rules that they follow are called **Raft**. This page builds them up, one at a time.',

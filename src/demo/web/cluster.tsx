@@ -182,6 +182,7 @@ function Server(
     <PositionedGroup
       point={[x, y]}
       term={currentTerm}
+      data-server={id}
       className={`server is-${describeRole(server)} is-${status}`}
       {...createButtonProps({ kind: 'server', id }, props)}
     >

@@ -1,15 +1,20 @@
 /** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
-import { type KeyboardEvent, type ReactNode, useEffect, useEffectEvent, useRef, useState } from 'react';
+import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
+import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { findLeader } from '../lessons/run-history.ts';
 import { Cluster, describeRole, getLegendLabel } from './cluster.tsx';
-import { Icon, Term, useMedia } from './glyphs.tsx';
+import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
+import { Term, useMedia } from './glyphs.tsx';
 import { chooseColumns, findRemovedEntries } from './log-columns.ts';
 import { Heading, Row } from './logs.tsx';
 import { formatText } from './prose.tsx';
-import { type Recording, recordSection, type Still, STILL_MS } from './recording.ts';
+import { createStillFragment, type Recording, recordSection, type Still, STILL_MS } from './recording.ts';
+
+/** The still at which the reader has left a figure for free play, so that Back returns to it. */
+const departureIndexes = new Map<Section, number>();
 
 /**
  * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the figure comes
@@ -27,49 +32,58 @@ export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () =>
   }, [section, isWanted]);
   const stills = recording?.stills ?? [];
   const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
-  const { index, isPlaying, seek } = usePlayback(lastIndex, useIsInView(ref, '0px'), onEnd);
-  const still = stills[index];
-  const caption = error ?? still?.caption ?? section.caption;
-  const description = recording && still ? describeStill(section, recording, still) : 'Loading';
-  const marks = stills.flatMap((each, i) => (lastIndex > 0 && each.caption !== stills[i - 1]?.caption ? i : []));
-  // A still is too small a step for a key, so the arrows move from caption to caption.
-  const skip = (event: KeyboardEvent): void => {
-    const [previous = 0, next = lastIndex] = [marks.findLast((i) => i < index), marks.find((i) => i > index)];
-    if (event.key !== 'ArrowLeft' && event.key !== 'ArrowRight') return;
-    event.preventDefault();
-    seek(event.key === 'ArrowLeft' ? previous : next, false);
+  const { index, isPlaying, seek } = usePlayback(section, lastIndex, useIsInView(ref, '0px'), onEnd);
+  const fragment = recording && createStillFragment(recording, at(stills, index));
+
+  // The reader's own run replaces the recording, until the section's button or the transport plays that again.
+  const { discard, ...ownRun } = useCrashRun();
+  useEffect(() => {
+    if (isOpen) discard();
+  }, [isOpen, discard]);
+  const onSeek = (newIndex: number, shouldPlay: boolean): void => {
+    discard();
+    seek(newIndex, shouldPlay);
   };
-  const toggle = (): void => seek(index === lastIndex ? 0 : index, !isPlaying);
+  const toggleServer = (id: number): void => {
+    seek(index, false);
+    if (fragment !== undefined) ownRun.toggle(id, fragment);
+  };
+  const toggleClickedServer = ({ target }: MouseEvent): void => {
+    const server = target instanceof Element ? target.closest('[data-server]') : null;
+    if (server !== null) toggleServer(Number(server.getAttribute('data-server')));
+  };
+  const leave = (): void => {
+    seek(index, false);
+    if (isOpen) departureIndexes.set(section, index);
+  };
+
+  const shown = recording && chooseShown(recording, index, ownRun.frame);
+  const caption = error ?? ownRun.caption ?? shown?.still.caption ?? section.caption;
+  const description = shown ? describeStill(section, shown.recording, shown.still) : 'Loading';
+  const { hasSwitches } = section;
   return (
-    <figure ref={ref} className="figure" data-shows={section.shows.join(' ')} aria-busy={still === undefined}>
-      <div className="picture" role="img" aria-label={description}>
-        {recording && still && <Picture shows={section.shows} {...{ recording, still }} />}
+    <figure ref={ref} className="figure" data-shows={section.shows.join(' ')} aria-busy={shown === undefined}>
+      <div className="picture" role="img" aria-label={description} onClick={hasSwitches && toggleClickedServer}>
+        {shown && <Picture shows={section.shows} {...shown} />}
       </div>
-      <figcaption aria-live={isOpen ? 'polite' : 'off'}>{formatText(caption)}</figcaption>
-      <div className="transport">
-        <button className="quiet" disabled={lastIndex === 0} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
-          <Icon name={isPlaying ? 'pause' : index > 0 && index === lastIndex ? 'restart' : 'play'} />
-        </button>
-        <label>
-          {marks.map((i) => (
-            <i key={i} style={{ left: `${(100 * i) / lastIndex}%` }}>
-              {/\((\w)\)\*/.exec(at(stills, i).caption)?.[1]}
-            </i>
-          ))}
-          <input
-            type="range"
-            aria-label="Time"
-            aria-valuetext={caption.replaceAll(/[`*]/g, '')}
-            disabled={lastIndex === 0}
-            max={lastIndex}
-            value={index}
-            onChange={({ target }) => seek(target.valueAsNumber, false)}
-            onKeyDown={skip}
-          />
-        </label>
-      </div>
+      <figcaption aria-live={isOpen || hasSwitches ? 'polite' : 'off'}>{formatText(caption)}</figcaption>
+      {hasSwitches && <ServerSwitches frame={shown?.recording.trace[shown.still.frameIndex]} onToggle={toggleServer} />}
+      <Transport {...{ stills, index, lastIndex, isPlaying, onSeek }}>
+        {!hasSwitches && <TakeOverLink {...{ section, fragment }} onLeave={leave} />}
+      </Transport>
     </figure>
   );
+}
+
+/** Returns the still at `index`. If the reader has made moves, their result stands in as a recording of one frame. */
+function chooseShown(
+  recording: Recording,
+  index: number,
+  ownFrame: Frame | undefined,
+): { recording: Recording; still: Still } {
+  if (ownFrame === undefined) return { recording, still: at(recording.stills, index) };
+  const still = { ...at(recording.stills, 0), frameIndex: 0, nowMs: ownFrame.atMs };
+  return { recording: { ...recording, trace: [ownFrame], stills: [still] }, still };
 }
 
 /** Whether an element is within `rootMargin` of the screen. */
@@ -87,16 +101,19 @@ export function useIsInView(ref: { readonly current: Element | null }, rootMargi
  * Counts from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. The position follows
  * the real clock, so scrolling does not change a run, and a figure that is out of view needs only one timer, for its end.
  */
-function usePlayback(lastIndex: number, isInView: boolean, onEnd: (() => void) | undefined) {
+function usePlayback(section: Section, lastIndex: number, isInView: boolean, onEnd: (() => void) | undefined) {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const [{ index, startMs }, setPosition] = useState<{ index: number; startMs?: number | undefined }>({ index: 0 });
   const seek = (newIndex: number, shouldPlay: boolean): void => {
     setPosition({ index: newIndex, startMs: shouldPlay ? performance.now() - newIndex * STILL_MS : undefined });
     if (!shouldPlay && lastIndex > 0) onEnd?.();
   };
-  const begin = useEffectEvent(() =>
-    seek(prefersReducedMotion ? lastIndex : 0, !prefersReducedMotion && lastIndex > 0),
-  );
+  const begin = useEffectEvent(() => {
+    if (lastIndex === 0) return seek(0, false);
+    const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion ? lastIndex : undefined);
+    departureIndexes.delete(section);
+    return seek(restingIndex ?? 0, restingIndex === undefined);
+  });
   useEffect(() => begin(), [lastIndex]);
   const end = useEffectEvent(() => seek(lastIndex, false));
   useEffect(() => {

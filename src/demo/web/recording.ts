@@ -5,6 +5,7 @@ import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { parseAction } from '../lessons/lesson.ts';
 import { Run } from './run.ts';
+import { formatMoment, RUN_SEPARATOR } from './scene.ts';
 
 /** What a figure shows for `STILL_MS` of real time. */
 export interface Still {
@@ -17,15 +18,20 @@ export interface Still {
 export interface Recording {
   readonly trace: Trace;
   readonly stills: readonly Still[];
+  /** The URL fragment that opens the whole run in free play. */
+  readonly fragment: string;
 }
 
 export const STILL_MS = 16;
-/** Playback rests for this many stills at a new caption, and after a change in the logs. */
-const CAPTION_STILLS = 80;
+/** Playback rests for this many stills after a change in the logs. */
 const CHANGE_STILLS = 16;
 /** The ratios of virtual time to real time, while messages fly and while only timers run. */
 const MESSAGE_SPEED = 0.004;
 const TIMER_SPEED = 0.12;
+
+/** A reader needs this long to notice a new caption, and this long for each of its words. */
+const NOTICE_MS = 1000;
+const WORD_MS = 250;
 
 const recordings = new Map<Section, Promise<Recording>>();
 
@@ -35,6 +41,18 @@ export function recordSection(section: Section): Promise<Recording> {
   const recording = recordings.get(section) ?? Promise.allSettled(recordings.values()).then(() => record(section));
   recordings.set(section, recording);
   return recording;
+}
+
+/** Returns the real time for which a figure rests at a caption. */
+export function computeReadingMs(caption: string): number {
+  return NOTICE_MS + WORD_MS * caption.split(' ').length;
+}
+
+/** Returns the URL fragment that opens free play in the state that a still shows. */
+export function createStillFragment({ trace, stills, fragment }: Recording, { frameIndex, nowMs }: Still): string {
+  const playedFrames = trace.slice(at(stills, 0).frameIndex + 1, frameIndex + 1);
+  const commands = playedFrames.flatMap(({ events }) => events.filter(({ kind }) => kind === 'command'));
+  return [fragment, formatMoment(commands.length, nowMs)].join(RUN_SEPARATOR);
 }
 
 async function record(section: Section): Promise<Recording> {
@@ -63,11 +81,12 @@ async function record(section: Section): Promise<Recording> {
     }
     if (caption === undefined) continue;
     still = { ...still, caption };
-    hold(CAPTION_STILLS);
+    hold(Math.ceil(computeReadingMs(caption) / STILL_MS));
   }
   const trace = [...time.trace()];
+  const fragment = [section.name, await time.share()].join(RUN_SEPARATOR);
   await run.close();
-  return { trace, stills: [...stills.filter((each) => each !== still), still] };
+  return { trace, fragment, stills: [...stills.filter((each) => each !== still), still] };
 }
 
 function summarizeLogs({ servers }: Frame): string {

@@ -2,7 +2,7 @@
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type RecordedRun } from '../../sim/time-travel/run-text.ts';
-import { NO_TASK } from '../lessons/essay.ts';
+import { NO_TASK, SECTIONS } from '../lessons/essay.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../lessons/lesson-names.ts';
 import type { LessonSetup } from '../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
@@ -32,7 +32,7 @@ export interface Playthrough {
 export const COMMANDS_MAX = 500;
 export const RUN_MS_MAX = 900_000;
 
-/** Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. */
+/** Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. A moment may follow as a third part. */
 export const RUN_SEPARATOR = '&';
 
 const FREE_PLAY: LessonSetup = {
@@ -53,9 +53,9 @@ const FREE_PLAY: LessonSetup = {
  */
 export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
   const isRunWithoutScene = /^okv\d+\./.test(fragment);
-  const [sceneFragment = '', runText] = isRunWithoutScene
+  const [sceneFragment = '', runText, moment] = isRunWithoutScene
     ? [FREE_PLAY_NAME, fragment]
-    : fragment.split(RUN_SEPARATOR, 2);
+    : fragment.split(RUN_SEPARATOR, 3);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
   const recordedRun = await decodeRun(runText);
@@ -68,7 +68,7 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
   if (!isRunWithoutScene)
     return {
       scene: recordedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
-      sharedPlaythrough: { commands, endMs },
+      sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment),
     };
   const { extensions: _, ...freePlay } = FREE_PLAY;
   const { position: _end, ...runSetup } = recordedRun;
@@ -77,6 +77,22 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     scene: { ...scene, urlFragment: fragment, lesson, recording: recordedRun },
     sharedPlaythrough: { commands: [], endMs },
   };
+}
+
+/** Names a moment of a shared run, as in `2-350.5`. The time alone would not do, because a command takes no time. */
+export function formatMoment(commandCount: number, atMs: number): string {
+  return `${commandCount}-${atMs}`;
+}
+
+/** Ends a playthrough at a moment from {@link formatMoment}, if one is given. */
+function cutPlaythrough(playthrough: Playthrough, moment: string | undefined): Playthrough {
+  if (moment === undefined) return playthrough;
+  const match = /^(\d+)-(\d+(?:\.\d+)?)$/.exec(moment);
+  const endMs = Number(match?.[2]);
+  if (match === null || endMs > playthrough.endMs) {
+    throw new OxideError('bad_request', `This run has no moment "${moment.slice(0, 40)}"`);
+  }
+  return { commands: playthrough.commands.slice(0, Number(match[1])), endMs };
 }
 
 /**
@@ -99,6 +115,15 @@ async function findScene(urlFragment: string): Promise<Scene> {
   if (urlFragment === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson: FREE_PLAY };
   if (isLevelFragment(urlFragment))
     return { kind: 'level', name: LINKED_LEVEL_NAME, urlFragment, lesson: await parseLevelFragment(urlFragment) };
+
+  const section = SECTIONS.find(({ name }) => name === urlFragment);
+  if (section !== undefined) {
+    const { question: _, ...setup } = section;
+    const text = `This is the cluster of “${section.title}”. ${FREE_PLAY.text}`;
+    const lesson = { ...setup, ...NO_TASK, title: FREE_PLAY.title, text };
+    return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson };
+  }
+
   const lesson = LEVELS.find(({ name }) => name === urlFragment);
   if (lesson === undefined)
     throw new OxideError('bad_request', `There is no page or level "${urlFragment.slice(0, 40)}"`);

@@ -136,7 +136,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
       for (const expected of [caption, ...script.flatMap((line) => line.split(' => ').slice(1))]) {
         await expect.poll(() => section.locator('figcaption').innerText()).toBe(removeMarkup(expected));
         expect(await inspect(), expected).toEqual(before);
-        await slider.press('ArrowRight');
+        if (i % 2 === 0) await slider.press('ArrowRight');
+        else await section.getByRole('button', { name: 'Next caption' }).tap();
       }
     }
     expect(shownParts.slice(0, 12)).toEqual([
@@ -161,6 +162,39 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
   });
 
+  test('opens free play at the caption shown, by keyboard, and returns to the section', async () => {
+    const page = await openPage('tour-15', { reducedMotion: 'reduce' });
+    const section = page.locator('#tour-15');
+    await click(page, 'Play (a) to (c)');
+    await section.locator('[data-solved=true]').waitFor();
+    await section.getByRole('button', { name: 'Previous caption' }).press('Enter');
+    await page.keyboard.press('Enter');
+    await section.getByText('n5 crashes before').waitFor();
+
+    await section.getByRole('link', { name: 'Take over' }).press('Enter');
+    await page.getByRole('heading', { name: 'Free play', level: 1 }).waitFor();
+    expect(await page.locator('.server.is-crashed .big').allTextContents()).toEqual(['n1', 'n5']);
+
+    await page.goBack();
+    await section.locator('.figure[aria-busy=false]').waitFor();
+    expect(new URL(page.url()).hash).toBe('#tour-15');
+  });
+
+  test('lets the reader stop and revive the cluster in the first figure', async () => {
+    const page = await openPage('');
+    await page.clock.install();
+    const caption = page.locator('#tour-1 figcaption');
+    await page.locator('#tour-1 .server .big').first().click({ force: true });
+    await click(page, 'Crash n2');
+    await page.getByRole('button', { name: 'Crash n3' }).press('Enter');
+    await caption.getByText('The cluster has stopped').waitFor();
+
+    await page.keyboard.press('Enter');
+    await page.getByRole('button', { name: 'Crash n3' }).waitFor();
+    await page.clock.fastForward(10_000);
+    await caption.getByText('the cluster works').waitFor();
+  });
+
   test('draws the figure at an address without waiting for the one above the screen', async () => {
     const page = await openPage('tour-12', { viewport: { width: 1440, height: 900 } });
     await page.locator('#tour-13 .figure[aria-busy=false]').waitFor();
@@ -177,6 +211,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('button', { name: 'Pause' }).waitFor();
     expect(await page.locator('#tour-8 .figure').getAttribute('aria-busy')).toBe('true');
     await expect.poll(listPending).toContain('requestAnimationFrame');
+    await page.evaluate('probe.skippedMs += 60_000');
     await page.keyboard.press('End');
     await expect.poll(listPending).not.toContain('requestAnimationFrame');
     await page.evaluate('probe.isFrozen = false');

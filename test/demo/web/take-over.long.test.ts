@@ -1,0 +1,72 @@
+/** Checks the pace of the essay's figures, and the runs in which a reader continues them. */
+import { afterEach, expect, onTestFinished, test } from 'vitest';
+import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
+import { CrashRun, describeAvailability } from '../../../src/demo/web/crash-run.ts';
+import { findFrameIndex } from '../../../src/demo/web/playback-speed.ts';
+import type { Player } from '../../../src/demo/web/player.ts';
+import { createStillFragment, recordSection, STILL_MS } from '../../../src/demo/web/recording.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import { closePlayers, openPlayer } from './players.ts';
+
+afterEach(closePlayers);
+
+function getFrame({ view }: Player): Frame {
+  return at(view.trace, findFrameIndex(view.trace, view.nowMs));
+}
+
+function pickState({ servers, pending, links }: Frame): unknown {
+  return { servers, pending, links };
+}
+
+test.each(SECTIONS)('the figure "$title" rests at each caption for long enough to read it', async (section) => {
+  const { stills } = await recordSection(section);
+  // The first caption stands before the run, and the last one after it.
+  for (const caption of [...new Set(stills.map((still) => still.caption))].slice(1, -1)) {
+    const group = stills.filter((still) => still.caption === caption);
+    const resting = group.filter(({ nowMs }) => nowMs === at(group, 0).nowMs);
+    expect(resting.length * STILL_MS, caption).toBeGreaterThanOrEqual(1000 + 250 * caption.split(' ').length);
+  }
+});
+
+test.each(SECTIONS)('free play opens in the state of a caption of "$title"', async (section) => {
+  const recording = await recordSection(section);
+  const { stills, trace } = recording;
+  const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
+  const still = at(captionStills, Math.floor(captionStills.length / 2));
+  const player = await openPlayer(createStillFragment(recording, still));
+  expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free' } });
+  expect(pickState(getFrame(player))).toEqual(pickState(at(trace, still.frameIndex)));
+
+  await player.runCommand('crash n3');
+  expect(at(getFrame(player).servers, 2).status).toBe('crashed');
+});
+
+test('a run that was taken over can be shared', async () => {
+  const recording = await recordSection(at(SECTIONS, 5));
+  const player = await openPlayer(createStillFragment(recording, at(recording.stills, 20)));
+  await player.runCommand('crash n3');
+  const copy = await openPlayer(defined(await player.share(), 'link'));
+  expect(pickState(getFrame(copy))).toEqual(pickState(getFrame(player)));
+});
+
+test.each(['x', '1-NaN', '1-99999999'])('a link with the moment "%s" is refused', async (moment) => {
+  const { fragment } = await recordSection(at(SECTIONS, 0));
+  const { view } = await openPlayer(`${fragment}&${moment}`);
+  expect(view.notice).toBe(`This run has no moment "${moment}"`);
+});
+
+test('the cluster of the first figure works exactly while a majority runs', async () => {
+  const recording = await recordSection(at(SECTIONS, 0));
+  const run = new CrashRun(createStillFragment(recording, at(recording.stills, 0)));
+  onTestFinished(() => run.close());
+  const crashedIds = new Set<number>();
+  for (const id of [5, 4, 3, 3, 1, 2, 3, 1, 5, 4, 2, 3, 1, 2, 1, 2, 3, 4, 5, 5]) {
+    if (crashedIds.has(id)) crashedIds.delete(id);
+    else crashedIds.add(id);
+    await run.toggle(id);
+    const caption = describeAvailability(await run.settle());
+    expect(caption).toContain(`${5 - crashedIds.size} of 5`);
+    expect(caption).toContain(crashedIds.size < 3 ? 'the cluster works' : 'The cluster has stopped');
+  }
+});
