@@ -146,8 +146,8 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   const ownLastEntry = findLogEnd(server);
   const comparisonText =
     candidateLastEntry.term === ownLastEntry.term
-      ? `the last terms are equal, and its last index is ${candidateLastEntry.index} versus ${ownLastEntry.index}`
-      : `its last term is ${candidateLastEntry.term} versus ${ownLastEntry.term}`;
+      ? `the last entries have the same term, and its last index is ${candidateLastEntry.index} versus ${ownLastEntry.index}`
+      : `its last entry has term ${candidateLastEntry.term} versus ${ownLastEntry.term}`;
   const passText = `The candidate’s log is at least as up-to-date: ${comparisonText}`;
   const failText = `The candidate’s log is less up-to-date: ${comparisonText}`;
   if (

@@ -62,7 +62,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'tour-1',
     title: 'How five servers agree',
-    text: 'These five servers act as one store. Each keeps its own copy of your data, and the one with the crown, the **leader**, decides the order of all writes. Nobody watches over them. What if the leader dies?',
+    text: '**Consensus** lets servers act as one store even if some crash: they agree on the order of writes. **Raft** does this while a majority can talk, and stops otherwise. It assumes that servers keep their disks and do not lie. What if the crowned **leader** dies?',
     shows: ['ring'],
     prelude: ELECTED,
     caption: 'Five key-value servers, simulated in your browser.',
@@ -70,12 +70,12 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     hasSwitches: true,
     script: ['crash n1 => n1 has crashed. There is no leader.', 'run until leader n2 => n2 is the new leader.'],
     explanation:
-      'The other four chose a new leader, with nothing but messages that can be late or lost. The rules that they follow are called **Raft**. This page builds them up, one at a time.',
+      'The other four chose a new leader to put the writes in order, with nothing but messages that can be late or lost. This page builds up the rules of Raft, one at a time.',
   },
   {
     name: 'tour-2',
     title: 'The election timeout',
-    text: 'Go back to the very beginning. Every server starts as a **follower**, which only responds. If it hears from nobody for its **election timeout**, it starts an election. Each election begins a new, numbered **term**.',
+    text: 'At first, every server is a **follower**, which only responds. If it hears from no leader, and grants no vote, for its **election timeout**, it starts an election. Each election begins a new, numbered **term**.',
     shows: ['ring', 'terms', 'timers'],
     prelude: [],
     caption: 'Each arc is what is left of a randomized timeout.',
@@ -177,7 +177,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run until ok => n1 commits `y=2`, and answers the client.',
     ],
     explanation:
-      'An entry is committed once the leader that created it has replicated it on a majority. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
+      'An entry is committed once the leader that created it has replicated it on a majority **in that same term**. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
   },
   {
     name: 'tour-8',
@@ -275,7 +275,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run 30ms => n4 grants its vote, but n2 and n3 refuse. Two votes are not enough.',
     ],
     explanation:
-      'A server refuses its vote if its own log is more **up-to-date**: the later last term wins, and on a tie, the longer log. Every majority includes a server with the committed `y=2`, so no candidate without it can win (§5.4.1). n2 or n3 will win a later term.',
+      'A server refuses its vote if its own log is more **up-to-date**: the term of the last entry is later, or it is the same and the log is longer. Every majority includes a server with the committed `y=2`, so no candidate without it can win (§5.4.1). n2 or n3 will win a later term.',
   },
   {
     name: 'tour-15',
@@ -327,7 +327,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run until n1 committed 3 => **(e)** n1 commits `z=1`, and `x=7` with it.',
     ],
     explanation:
-      'A majority of logs now ends in term 4, so n5 cannot win, and everything up to `z=1` is committed (§5.4.2). Unlike the leaders on this page, a real one does not wait for a client: it begins its term with an empty **no-op** entry, which takes it straight to (e) (§8).',
+      'A majority of logs now ends in term 4, so n5 cannot win, and everything up to `z=1` is committed (§5.4.2). Unlike the leaders on this page, a real one does not wait for a client: it begins its term with an empty **no-op** entry (§8). It reaches (e) only once that no-op is on a majority.',
   },
 ];
 

@@ -21,7 +21,7 @@ export const GLOSSARY: readonly {
     'split vote': 'An election in which the votes are divided so that no candidate has a majority (§5.2).',
     heartbeat: 'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
     'up-to-date':
-      'Of two logs, the one whose last entry has the later term is more up-to-date. With equal last terms, the longer one is (§5.4.1).',
+      'Of two logs, the one whose last entry has the later term is more up-to-date. If those terms are equal, the longer one is (§5.4.1).',
   },
   'Log replication': {
     'state machine':
@@ -33,7 +33,7 @@ export const GLOSSARY: readonly {
     'consistency check':
       'A follower rejects an AppendEntries unless it has an entry at `prevLogIndex` whose term is `prevLogTerm` (§5.3).',
     committed:
-      'An entry is committed once the leader that created it has replicated it on a majority; so are all entries before it (§5.3). Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
+      'An entry is committed once the leader that created it has replicated it on a majority in that same term; so are all entries before it (§5.3). Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
     applied: 'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
     overwritten:
       'Deleted by a follower because it, or an entry before it, conflicts with the log of the leader: same index, different term. Only uncommitted entries can be overwritten (§5.3).',

@@ -53,7 +53,7 @@ counts-old-replies | current-term replies | §5.1
   A reply from an earlier term is stale, and must be ignored.
 any-log-wins | election restriction | §5.4.1
   A server denies its vote if its own log is more up-to-date than the candidate’s.
-longest-log-wins | last term before length | §5.4.1
+longest-log-wins | last entry’s term first | §5.4.1
   The log whose last entry has the later term is more up-to-date. Length decides only between equal terms.
 ignores-the-previous-term | consistency check | §5.3
   A follower rejects AppendEntries unless it has an entry at \`prevLogIndex\` whose term is \`prevLogTerm\`.

@@ -8,7 +8,7 @@ import { expectVariedPredictions } from './predictions.ts';
 const LAGGING_LOG_SCRIPT =
   'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
 const OUTDATED_LOG_REASON =
-  'The candidate’s log is less up-to-date: the last terms are equal, and its last index is 1 versus 2';
+  'The candidate’s log is less up-to-date: the last entries have the same term, and its last index is 1 versus 2';
 
 test.each([
   [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', OUTDATED_LOG_REASON],

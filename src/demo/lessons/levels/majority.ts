@@ -35,7 +35,7 @@ run until two leaders`,
 # try: isolate n1; set x 1 via n1 => n1 has entry 2 of term 1; not 2 copies of entry 2 of term 1; leader n1 => One copy is not enough, even here. An uncommitted entry may be lost without violating anything.
 # near-miss: leader n1 in term 1; leader n3 in term 2; n3 lacks entry 2 of term 1; n1 lacks entry 2 of term 1 => n3 is now the leader of term 2. You still need n1 to commit an entry: send a write to n1. It needs one follower that replies.
 # why: Two servers stored the entry, and the other three elected a leader without it. If a commit takes three, every majority of voters includes a server that has the entry, and that server refuses a candidate that lacks it.
-# reference: Raft §5.3: an entry is committed once the leader that created it has replicated it on a majority
+# reference: Raft §5.3: an entry is committed once the leader that created it has replicated it on a majority in that same term
 run until leader n1
 run 100ms
 # solution
