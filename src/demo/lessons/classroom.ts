@@ -5,6 +5,7 @@ import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 export interface ProgressReport {
   /** The step or level that is open, or {@link FREE_PLAY_NAME} for anything else. */
   readonly currentLesson: string;
+  /** The solved levels, and the sections whose explanations have been uncovered. */
   readonly solvedLessons: readonly string[];
   /** Maps the name of each step that has a question to the key of the answer that the student chose. */
   readonly answers: ReadonlyMap<string, string>;

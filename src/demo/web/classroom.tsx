@@ -71,7 +71,7 @@ function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boole
 }
 
 /** What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open question. */
-export interface QuestionState {
+interface QuestionState {
   readonly isWithheld: boolean;
   readonly vote: string | undefined;
 }

@@ -59,10 +59,10 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
   );
 }
 
-/** The frame of a dialog. Pressing Escape, clicking outside the dialog or choosing a level closes it. */
-export function Dialog(props: { name: DialogName; onClose: () => void; children: ReactNode }): ReactNode {
+/** The frame of a dialog. Pressing Escape, clicking outside the dialog or choosing from a list closes it. */
+export function Dialog(props: { name: DialogName | 'contents'; onClose: () => void; children: ReactNode }): ReactNode {
   const { name, onClose, children } = props;
-  const [title] = DIALOGS[name];
+  const title = name === 'contents' ? 'Contents' : DIALOGS[name][0];
   return (
     <dialog
       ref={showModal}
@@ -70,7 +70,10 @@ export function Dialog(props: { name: DialogName; onClose: () => void; children:
       aria-label={title}
       onClose={onClose}
       onClick={({ target, currentTarget }) => {
-        if (target === currentTarget || (target instanceof Element && target.closest('.levels a, .close') !== null))
+        if (
+          target === currentTarget ||
+          (target instanceof Element && target.closest('.levels a, .contents a, .close') !== null)
+        )
           currentTarget.close();
       }}
     >

@@ -3,7 +3,7 @@ import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
 import { PROPERTIES } from '../lessons/rules.ts';
-import { type QuestionState, useClassroom } from './classroom.tsx';
+import { useClassroom } from './classroom.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
 import { Icon } from './glyphs.tsx';
@@ -18,38 +18,82 @@ const NAMES = ESSAY.map(({ name }) => name);
 export function Essay({ initialName }: { readonly initialName: string }): ReactNode {
   const [place, setPlace] = useState(initialName);
   const [progress, setProgress] = useState(() => recordProgress(place, false, undefined));
-  const [isListOpen, setListOpen] = useState(false);
+  const [dialog, setDialog] = useState<'levels' | 'contents'>();
   const getQuestionState = useClassroom({ ...progress, currentLesson: place }, NAMES);
+  const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
+
   const onVote = (name: string, key: string): void => setProgress(recordProgress(name, false, key));
+  const onUncover = (name: string): void => {
+    if (!progress.solvedLessons.includes(name)) setProgress(recordProgress(name, true, undefined));
+  };
+  const uncoverAll = (): void => {
+    for (const { name } of SECTIONS) onUncover(name);
+  };
+
   return (
     <div className="essay">
       <header>
-        <Navigation current="essay" onShowLevels={() => setListOpen(true)} />
+        <Navigation current="essay" onShowLevels={() => setDialog('levels')} />
         <span className="grow" />
         <ThemeButton />
       </header>
       <main>
         {NAMES.map((name, i) => (
-          <Place key={name} index={i} onEnter={setPlace}>
+          <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
             {SECTIONS[i] ? (
-              <Experiment section={SECTIONS[i]} onVote={onVote} {...getQuestionState(name)} />
+              <Experiment
+                section={SECTIONS[i]}
+                vote={progress.answers.get(name)}
+                isUncovered={progress.solvedLessons.includes(name)}
+                isWithheld={getQuestionState(name).isWithheld}
+                onVote={onVote}
+                onUncover={onUncover}
+              />
             ) : (
               <Ending />
             )}
           </Place>
         ))}
       </main>
-      {isListOpen && (
-        <Dialog name="levels" onClose={() => setListOpen(false)}>
+      {dialog === 'levels' && (
+        <Dialog name="levels" onClose={() => setDialog(undefined)}>
           <LevelList solvedLessons={progress.solvedLessons} />
+        </Dialog>
+      )}
+      {dialog === 'contents' && (
+        <Dialog name="contents" onClose={() => setDialog(undefined)}>
+          {!isInClass && (
+            <button className="close" onClick={uncoverAll}>
+              Show all explanations
+            </button>
+          )}
+          <Contents place={place} />
         </Dialog>
       )}
     </div>
   );
 }
 
+function Contents({ place }: { readonly place: string }): ReactNode {
+  return (
+    <nav aria-label="Sections">
+      {ESSAY.map(({ name, title }, i) => (
+        <a key={name} className={name === place ? 'here' : ''} aria-current={name === place} href={`#${name}`}>
+          <small>{i + 1}</small>
+          {title}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
 /** Draws the frame and the text of a section. The address follows the reader, so that Back returns here from a level. */
-function Place(props: { index: number; onEnter: (name: string) => void; children: ReactNode }): ReactNode {
+function Place(props: {
+  index: number;
+  onEnter: (name: string) => void;
+  onShowContents: () => void;
+  children: ReactNode;
+}): ReactNode {
   const { index, onEnter } = props;
   const { name, title, text } = at(ESSAY, index);
   const ref = useRef<HTMLElement>(null);
@@ -70,7 +114,13 @@ function Place(props: { index: number; onEnter: (name: string) => void; children
   return (
     <section ref={ref} id={name} aria-label={title}>
       <hgroup>
-        <p className="eyebrow">{index === 0 ? 'An interactive guide to Raft' : `${index + 1} of ${ESSAY.length}`}</p>
+        <p className="eyebrow">
+          {index === 0 ? 'An interactive guide to Raft' : `${index + 1} of ${ESSAY.length}`}
+          <button className="quiet" aria-haspopup="dialog" onClick={props.onShowContents}>
+            Contents
+            <Icon name="down" />
+          </button>
+        </p>
         <Title>{title}</Title>
       </hgroup>
       <p>{formatText(text)}</p>
@@ -79,42 +129,55 @@ function Place(props: { index: number; onEnter: (name: string) => void; children
   );
 }
 
+interface ExperimentProps {
+  readonly section: Section;
+  /** The key of the reader's prediction, which may be from an earlier visit. */
+  readonly vote: string | undefined;
+  readonly isUncovered: boolean;
+  /** Whether the teacher has yet to reveal the answer. That hides even an explanation that was uncovered before. */
+  readonly isWithheld: boolean;
+  readonly onVote: (name: string, key: string) => void;
+  readonly onUncover: (name: string) => void;
+}
+
 /** The figure of a section, its question or button, and the explanation, whose room is reserved from the start. */
-function Experiment(
-  props: QuestionState & { section: Section; onVote: (name: string, key: string) => void },
-): ReactNode {
-  const { section, isWithheld, vote, onVote } = props;
+function Experiment(props: ExperimentProps): ReactNode {
+  const { section, vote, isUncovered, isWithheld, onVote, onUncover } = props;
   const { name, question, action, explanation } = section;
-  // The answer is empty if the reader has started the run without a prediction.
-  const [answer, setAnswer] = useState<string>();
-  if (vote !== undefined && answer === undefined) setAnswer(vote);
-  const [hasEnded, setEnded] = useState(false);
+  const [hasActedInThisVisit, setActedInThisVisit] = useState(false);
   const outcomeRef = useRef<HTMLDivElement>(null);
-  const hasActed = answer !== undefined;
-  const isDone = hasActed && !isWithheld && hasEnded;
+  // A reader who has skipped the prediction can still vote when a class comes to the question.
+  const hasActed = vote !== undefined || (!isWithheld && (hasActedInThisVisit || isUncovered));
+  const isDone = isUncovered && !isWithheld;
+  // The key is empty if the reader starts the run without a prediction.
   const choose = (key: string): void => {
     if (hasActed) return;
-    setAnswer(key);
+    setActedInThisVisit(true);
     // "Show me" is about to disappear, and the keyboard must not lose its place.
     if (key === '') outcomeRef.current?.focus({ preventScroll: true });
     else onVote(name, key);
   };
   const choices = [...(question?.choices ?? [])].map(([key, choice]) => {
     const isRight = isDone && key === question?.correctKey;
-    const state = { 'aria-pressed': key === answer, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
+    const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
     return (
       <button key={key} {...state} onClick={() => choose(key)}>
         {choice}
-        {isDone && (isRight || key === answer) && <Icon name={isRight ? 'check' : 'cross'} />}
+        {isDone && (isRight || key === vote) && <Icon name={isRight ? 'check' : 'cross'} />}
       </button>
     );
   });
   const correctChoice = question?.choices.get(question.correctKey);
-  const verdict = answer === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
+  const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
   const waitingText = isWithheld ? 'Your teacher will reveal the answer.' : 'Watch what happens.';
   return (
     <>
-      <Figure section={section} isOpen={hasActed && !isWithheld} onEnd={() => setEnded(true)} />
+      <Figure
+        section={section}
+        isOpen={hasActed && !isWithheld}
+        startsAtEnd={isUncovered && !hasActedInThisVisit}
+        onEnd={() => onUncover(name)}
+      />
       {question === undefined ? (
         <button className={hasActed ? '' : 'primary'} disabled={hasActed} onClick={() => choose('')}>
           {action}

@@ -19,20 +19,26 @@ const departureIndexes = new Map<Section, number>();
 /**
  * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the figure comes
  * near the screen. `onEnd` is called when the reader has seen the end of the run, or has taken the slider.
+ * With `startsAtEnd`, it opens at the end of the run and does not play.
  */
-export function Figure(props: { section: Section; isOpen: boolean; onEnd?: () => void }): ReactNode {
-  const { section, isOpen, onEnd } = props;
+export function Figure(props: {
+  section: Section;
+  isOpen: boolean;
+  startsAtEnd?: boolean;
+  onEnd?: () => void;
+}): ReactNode {
+  const { section, isOpen, startsAtEnd = false, onEnd } = props;
   const ref = useRef<HTMLElement>(null);
   const [recording, setRecording] = useState<Recording>();
   const [error, setError] = useState<string>();
   // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking at.
-  const isWanted = useIsInView(ref, '0px 0px 50%') || isOpen;
+  const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtEnd);
   useEffect(() => {
     if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
   }, [section, isWanted]);
   const stills = recording?.stills ?? [];
   const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
-  const { index, isPlaying, seek } = usePlayback(section, lastIndex, useIsInView(ref, '0px'), onEnd);
+  const { index, isPlaying, seek } = usePlayback(section, lastIndex, useIsInView(ref, '0px'), startsAtEnd, onEnd);
   const fragment = recording && createStillFragment(recording, at(stills, index));
 
   // The reader's own run replaces the recording, until the section's button or the transport plays that again.
@@ -101,7 +107,13 @@ export function useIsInView(ref: { readonly current: Element | null }, rootMargi
  * Counts from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. The position follows
  * the real clock, so scrolling does not change a run, and a figure that is out of view needs only one timer, for its end.
  */
-function usePlayback(section: Section, lastIndex: number, isInView: boolean, onEnd: (() => void) | undefined) {
+function usePlayback(
+  section: Section,
+  lastIndex: number,
+  isInView: boolean,
+  startsAtEnd: boolean,
+  onEnd: (() => void) | undefined,
+) {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const [{ index, startMs }, setPosition] = useState<{ index: number; startMs?: number | undefined }>({ index: 0 });
   const seek = (newIndex: number, shouldPlay: boolean): void => {
@@ -110,7 +122,7 @@ function usePlayback(section: Section, lastIndex: number, isInView: boolean, onE
   };
   const begin = useEffectEvent(() => {
     if (lastIndex === 0) return seek(0, false);
-    const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion ? lastIndex : undefined);
+    const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion || startsAtEnd ? lastIndex : undefined);
     departureIndexes.delete(section);
     return seek(restingIndex ?? 0, restingIndex === undefined);
   });

@@ -1,4 +1,4 @@
-/** Keeps the student's solved levels and predictions in the browser's storage. The page also works without storage. */
+/** Keeps the student's solved levels, uncovered sections and predictions in the browser's storage, if there is one. */
 import { encodeReport, parseReport, type ProgressReport } from '../lessons/classroom.ts';
 
 const fallbackStorage = new Map<string, string>();

@@ -195,6 +195,38 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await caption.getByText('the cluster works').waitFor();
   });
 
+  test('keeps a prediction and its explanation after a level and after a reload', async () => {
+    const page = await openPage('tour-10', { reducedMotion: 'reduce' });
+    const verdict = page.locator('#tour-10').getByText('Your prediction was right.');
+    await page.locator('#tour-10').getByRole('button', { name: 'No', exact: true }).click();
+    await verdict.waitFor();
+
+    await page.goto(`${PAGE.href}#${FIRST_LEVEL.name}`);
+    await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^0 of/);
+    await page.goBack();
+    await verdict.waitFor();
+    await page.reload();
+    await verdict.waitFor();
+    expect(await page.locator('[data-solved=true]').count()).toBe(1);
+  });
+
+  test('shows all explanations without playing the figures, and goes to a section by keyboard', async () => {
+    const page = await openPage('');
+    const contents = page.getByRole('button', { name: 'Contents' }).first();
+    await contents.press('Enter');
+    await page.getByRole('button', { name: 'Show all explanations' }).press('Enter');
+    await page.reload();
+    await expect.poll(() => page.locator('[data-solved=true]').count()).toBe(SECTIONS.length);
+
+    await contents.press('Enter');
+    await page.getByRole('link', { name: 'Who can be elected' }).press('Enter');
+    await page.locator('#tour-10 figcaption').getByText('Two votes are not enough').waitFor();
+    expect(await page.getByRole('button', { name: 'Pause' }).count()).toBe(0);
+    expect(await page.locator('#tour-6 .figure').getAttribute('aria-busy')).toBe('true');
+    await page.keyboard.press('Tab');
+    expect(await page.locator('#tour-10 :focus').count()).toBe(1);
+  });
+
   test('draws the figure at an address without waiting for the one above the screen', async () => {
     const page = await openPage('tour-12', { viewport: { width: 1440, height: 900 } });
     await page.locator('#tour-13 .figure[aria-busy=false]').waitFor();
