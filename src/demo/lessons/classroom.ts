@@ -22,7 +22,9 @@ export interface ClassSummary {
   readonly openCountByLesson: Counts;
   /** The number of students who have solved each lesson. */
   readonly solvedCountByLesson: Counts;
-  /** The votes for each answer, by the name of the question's lesson. */
+  /** The number of students who have voted on each question, by the name of its lesson. */
+  readonly voteCountByLesson: Counts;
+  /** The votes for each answer, only for revealed questions, so that the projector sways nobody. */
   readonly votes: Record<string, Counts>;
   /** The lessons whose answers the teacher has not revealed yet. */
   readonly withheldLessons: readonly string[];
@@ -86,15 +88,19 @@ export class Classroom {
     return this.#teacherIds.size === 0 || this.#teacherIds.has(id) ? [] : this.#withheldLessons;
   }
 
-  /** Records a report. Only a student's first answer to a question counts, and a solved level stays solved. */
+  /**
+   * Records a report. Only a student's first answer to a question counts, and only if it arrives before the teacher
+   * reveals the right one. A solved level stays solved.
+   */
   record(id: string, ipAddress: string, { currentLesson, solvedLessons, answers }: ProgressReport): void {
     if (this.#teacherIds.has(id)) return;
     const previousReport = this.#students.get(id);
+    const timelyAnswers = [...answers].filter(([name]) => this.#withheldLessons.includes(name));
     this.#students.set(id, {
       ipAddress,
       currentLesson,
       solvedLessons: [...new Set([...(previousReport?.solvedLessons ?? []), ...solvedLessons])],
-      answers: new Map([...answers, ...(previousReport?.answers ?? [])]),
+      answers: new Map([...timelyAnswers, ...(previousReport?.answers ?? [])]),
     });
     if (this.#students.size > STUDENTS_MAX) this.#evictStudent();
   }
@@ -104,13 +110,17 @@ export class Classroom {
       studentCount: this.#students.size,
       openCountByLesson: {},
       solvedCountByLesson: {},
+      voteCountByLesson: {},
       votes: {},
       withheldLessons: this.#withheldLessons,
     };
     for (const { currentLesson, solvedLessons, answers } of this.#students.values()) {
       increment(summary.openCountByLesson, currentLesson);
       for (const name of solvedLessons) increment(summary.solvedCountByLesson, name);
-      for (const [name, key] of answers) increment((summary.votes[name] ??= {}), key);
+      for (const [name, key] of answers) {
+        increment(summary.voteCountByLesson, name);
+        if (!this.#withheldLessons.includes(name)) increment((summary.votes[name] ??= {}), key);
+      }
     }
     return summary;
   }

@@ -1,19 +1,20 @@
 /** The browser's side of the classroom: a student's reports to the server, and the teacher's view for the projector. */
 import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
-import { defined } from '../../lib/assert.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
 import { type ClassSummary, type ProgressReport, encodeReport, isLoopbackUrl } from '../lessons/classroom.ts';
 import { ESSAY, SECTIONS } from '../lessons/essay.ts';
+import type { Question } from '../lessons/lesson.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { Figure } from './figure.tsx';
 import { getOrSetStoredValue } from './progress.ts';
-import { formatText } from './prose.tsx';
+import { formatText, SafetyProperties } from './prose.tsx';
 
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
 const EMPTY_SUMMARY: ClassSummary = {
   studentCount: 0,
   openCountByLesson: {},
   solvedCountByLesson: {},
+  voteCountByLesson: {},
   votes: {},
   withheldLessons: [],
 };
@@ -29,6 +30,8 @@ const NUMBERED_LESSONS = Object.entries({ Section: ESSAY, Level: LEVELS }).flatM
   lessons.map((lesson, i) => ({ ...lesson, kind, number: i + 1 })),
 );
 type NumberedLesson = (typeof NUMBERED_LESSONS)[number];
+/** What the teacher can put on the projector: every section, and the levels that have a question. */
+const SLIDES = NUMBERED_LESSONS.filter(({ kind, question }) => kind === 'Section' || question !== undefined);
 
 /** Whether this page was served by `oxide-kv learn`. A copy of the page from anywhere else makes no requests. */
 function hasServer(): boolean {
@@ -98,7 +101,7 @@ export function isTeacherUrl(): boolean {
   return hasServer() && TEACHER_FRAGMENT.test(location.hash);
 }
 
-/** Shows how to join, and either the progress of the class or its votes on one question. */
+/** Shows how to join, and either the progress of the class or one lesson. */
 export function TeacherView(): ReactNode {
   const [chosenLesson, setChosenLesson] = useState<NumberedLesson>();
   const [revealedLessons, setRevealedLessons] = useState<readonly string[]>([]);
@@ -123,22 +126,15 @@ export function TeacherView(): ReactNode {
         )}
       </section>
       <main>
-        <select
-          aria-label="Question"
-          onChange={({ target }) => setChosenLesson(NUMBERED_LESSONS.find(({ name }) => name === target.value))}
-        >
-          <option value="">Progress of the class (or choose a question)</option>
-          {NUMBERED_LESSONS.filter(({ question }) => question !== undefined).map(({ name, kind, number, title }) => (
-            <option key={name} value={name}>{`${kind} ${number}: ${title}`}</option>
-          ))}
-        </select>
+        <SlideChooser lesson={chosenLesson} onChoose={setChosenLesson} />
         {chosenLesson === undefined ? (
           <div className="teacher-progress">
             <Progress kind="Section" summary={summary} />
             <Progress kind="Level" summary={summary} />
           </div>
         ) : (
-          <Poll
+          <Slide
+            key={chosenLesson.name}
             lesson={chosenLesson}
             summary={summary}
             onReveal={() => setRevealedLessons([...revealedLessons, chosenLesson.name])}
@@ -146,6 +142,35 @@ export function TeacherView(): ReactNode {
         )}
       </main>
     </div>
+  );
+}
+
+/** Steps through the slides. The progress of the class, for which `lesson` is undefined, comes before the first one. */
+function SlideChooser(props: {
+  lesson: NumberedLesson | undefined;
+  onChoose: (lesson: NumberedLesson | undefined) => void;
+}): ReactNode {
+  const { lesson, onChoose } = props;
+  const index = lesson === undefined ? -1 : SLIDES.indexOf(lesson);
+  return (
+    <nav aria-label="Lessons">
+      <select
+        aria-label="Section or question"
+        value={lesson?.name ?? ''}
+        onChange={({ target }) => onChoose(SLIDES.find(({ name }) => name === target.value))}
+      >
+        <option value="">Progress of the class</option>
+        {SLIDES.map(({ name, kind, number, title }) => (
+          <option key={name} value={name}>{`${kind} ${number}: ${title}`}</option>
+        ))}
+      </select>
+      <button disabled={lesson === undefined} onClick={() => onChoose(SLIDES[index - 1])}>
+        Previous
+      </button>
+      <button disabled={index === SLIDES.length - 1} onClick={() => onChoose(SLIDES[index + 1])}>
+        Next
+      </button>
+    </nav>
   );
 }
 
@@ -192,44 +217,72 @@ function Progress({ kind, summary }: { kind: 'Section' | 'Level'; summary: Class
   );
 }
 
-/** Shows the votes on one question. Neither this view nor the students' pages show the right answer until the teacher reveals it. */
-function Poll(props: { lesson: NumberedLesson; summary: ClassSummary; onReveal: () => void }): ReactNode {
+/** Shows one lesson. Its run and its explanation wait until the teacher reveals the answer, or presses its button. */
+function Slide(props: { lesson: NumberedLesson; summary: ClassSummary; onReveal: () => void }): ReactNode {
   const { lesson, summary, onReveal } = props;
-  const { text, choices, correctKey } = defined(lesson.question, 'question');
-  const isRevealed = summary !== EMPTY_SUMMARY && !summary.withheldLessons.includes(lesson.name);
-  const votes = summary.votes[lesson.name] ?? {};
+  const { question } = lesson;
   const section = SECTIONS.find(({ name }) => name === lesson.name);
-  const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
+  const isEnding = lesson.name === ESSAY.at(-1)?.name;
+
+  const [hasActed, setActed] = useState(false);
+  const isRevealed = summary !== EMPTY_SUMMARY && !summary.withheldLessons.includes(lesson.name);
+  const isOpen = question === undefined ? hasActed : isRevealed;
+  const voteCount = summary.voteCountByLesson[lesson.name] ?? 0;
+
   return (
-    <section className="teacher-poll" aria-label="Votes">
+    <section className="teacher-poll" aria-label={question ? 'Votes' : lesson.title}>
+      {question === undefined && <h1>{lesson.title}</h1>}
       <div className="teacher-scene">
         <div className="prose">
           <p>{formatText(lesson.text)}</p>
-          <p aria-live="polite">{isRevealed && formatText(lesson.explanation)}</p>
+          {isEnding && <SafetyProperties />}
+          <p aria-live="polite">{isOpen && formatText(lesson.explanation)}</p>
         </div>
-        {section && <Figure key={section.name} section={section} isOpen={isRevealed} />}
+        {section && <Figure section={section} isOpen={isOpen} />}
       </div>
-      <h1>{formatText(text)}</h1>
+      {question && <Poll {...{ question, isRevealed, voteCount }} votes={summary.votes[lesson.name] ?? {}} />}
+      <div className="actions">
+        {question && (
+          <button className="primary" disabled={isRevealed} onClick={onReveal}>
+            Reveal the answer
+          </button>
+        )}
+        {section?.action !== undefined && (
+          <button className="primary" disabled={hasActed} onClick={() => setActed(true)}>
+            {section.action}
+          </button>
+        )}
+        <a className="button" href={`#${lesson.name}`} target="_blank" rel="noreferrer">
+          {lesson.kind === 'Section' ? 'Open the section' : 'Open the cluster'}
+        </a>
+        {question && <span>{`${voteCount} of ${summary.studentCount} have answered`}</span>}
+      </div>
+    </section>
+  );
+}
+
+/** Shows a question and its choices, and once the answer is revealed, how the class has voted. */
+function Poll(props: {
+  question: Question;
+  isRevealed: boolean;
+  voteCount: number;
+  votes: Readonly<Record<string, number>>;
+}): ReactNode {
+  const { question, isRevealed, voteCount, votes } = props;
+  return (
+    <>
+      <h1>{formatText(question.text)}</h1>
       <ul>
-        {[...choices].map(([key, choice]) => (
+        {[...question.choices].map(([key, choice]) => (
           <li key={key}>
             <span className="grow">
-              {formatText(choice)} {isRevealed && key === correctKey && <strong>✓ Correct</strong>}
+              {formatText(choice)} {isRevealed && key === question.correctKey && <strong>✓ Correct</strong>}
             </span>
-            <b>{votes[key] ?? 0}</b>
-            <progress aria-hidden="true" value={votes[key] ?? 0} max={total} />
+            {isRevealed && <b>{votes[key] ?? 0}</b>}
+            <progress aria-hidden="true" value={votes[key] ?? 0} max={voteCount} />
           </li>
         ))}
       </ul>
-      <div className="actions">
-        <button className="primary" disabled={isRevealed} onClick={onReveal}>
-          Reveal the answer
-        </button>
-        <a className="button" href={`#${lesson.name}`} target="_blank" rel="noreferrer">
-          {section ? 'Open the section' : 'Open the cluster'}
-        </a>
-        <span>{`${total} of ${summary.studentCount} have answered`}</span>
-      </div>
-    </section>
+    </>
   );
 }

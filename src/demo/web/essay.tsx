@@ -2,14 +2,13 @@
 import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
-import { PROPERTIES } from '../lessons/rules.ts';
 import { useClassroom } from './classroom.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
 import { Icon } from './glyphs.tsx';
 import { Navigation, ThemeButton } from './header.tsx';
 import { recordProgress } from './progress.ts';
-import { formatText, PaperReference } from './prose.tsx';
+import { formatText, PaperReference, SafetyProperties } from './prose.tsx';
 
 /** A section counts as the reader's place once it has been in the middle of the screen for this long. */
 const SETTLE_MS = 300;
@@ -206,14 +205,9 @@ function Experiment(props: ExperimentProps): ReactNode {
 
 /** Lists the safety properties of Figure 3, and the ways to go on. */
 function Ending(): ReactNode {
-  const properties = Object.entries(PROPERTIES).filter(([name]) => name !== 'Linearizability');
   return (
     <>
-      <ol className="prose">
-        {properties.map(([name, [paperSection, text]]) => (
-          <li key={name}>{formatText(`**${name}** (${paperSection}). ${text}`)}</li>
-        ))}
-      </ol>
+      <SafetyProperties />
       <nav className="ways" aria-label="Where to go next">
         <div>
           <h3>Break the rules</h3>

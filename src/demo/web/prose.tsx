@@ -1,5 +1,6 @@
 /** Renders the minimal markup that lesson texts use. Texts may come from an untrusted link, so they are never treated as HTML. */
 import type { ReactNode } from 'react';
+import { PROPERTIES } from '../lessons/rules.ts';
 import { createTermStyle } from './glyphs.tsx';
 
 const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
@@ -39,4 +40,16 @@ export function formatText(text: string): ReactNode {
 /** Renders one paragraph for each text, and skips texts that are empty or undefined. */
 export function Paragraphs({ texts }: { readonly texts: readonly (string | undefined)[] }): ReactNode {
   return texts.map((text = '', i) => text !== '' && <p key={i}>{formatText(text)}</p>);
+}
+
+/** Lists the five safety properties of Figure 3. */
+export function SafetyProperties(): ReactNode {
+  const properties = Object.entries(PROPERTIES).filter(([name]) => name !== 'Linearizability');
+  return (
+    <ol className="prose">
+      {properties.map(([name, [paperSection, text]]) => (
+        <li key={name}>{formatText(`**${name}** (${paperSection}). ${text}`)}</li>
+      ))}
+    </ol>
+  );
 }

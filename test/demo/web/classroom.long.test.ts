@@ -12,6 +12,7 @@ const QUESTION = defined(SECTION.question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 const VERDICT = /Your prediction was right|The answer is:/;
 
+const removeMarkup = (text: string): string => text.replaceAll(/[`*]/g, '');
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
 
 async function clickChoice(student: Page, index: number): Promise<void> {
@@ -62,7 +63,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const [ann, ben] = [await openPage(SECTION.name), await openPage(SECTION.name)];
     await clickChoice(ann, 0);
     await clickChoice(ben, 1);
-    await expect.poll(readVotes).toEqual(expectedVotes);
+    await votesRegion.getByText('2 of 2 have answered').waitFor();
     expect(await votesRegion.innerText()).not.toContain('Correct');
     await votesRegion.getByRole('img', { name: /^n1 follower/ }).waitFor();
 
@@ -87,14 +88,46 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await clickChoice(ben, 0);
     await ben.goto(`${server.urls[0]}#free`);
     await teacher.getByText('1 in free play').waitFor();
-    expect(await readVotes()).toEqual(expectedVotes);
+    expect(await readVotes()).toEqual([]);
     expect(await votesRegion.innerText()).toContain('2 of 2 have answered');
 
     await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
+    await expect.poll(readVotes).toEqual(expectedVotes);
     const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
     await votesRegion.getByRole('img', { name: /^n1 candidate/ }).waitFor();
     await ann.getByText(VERDICT).waitFor();
+  });
+
+  test('the teacher goes through all sections with "Next", and plays those without a question', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    const next = teacher.getByRole('button', { name: 'Next', exact: true });
+    for (const { text, action, explanation } of SECTIONS) {
+      await next.press('Enter');
+      await teacher.getByText(removeMarkup(text)).waitFor();
+      expect(await teacher.innerText('main')).not.toContain(removeMarkup(explanation));
+      if (action === undefined) continue;
+      await teacher.getByRole('button', { name: action }).click();
+      await teacher.getByText(removeMarkup(explanation)).waitFor();
+    }
+    await next.press('Enter');
+    await teacher.getByText('State Machine Safety').waitFor();
+  });
+
+  test('a student who has uncovered everything before the class sees no answer in it, and can vote', async () => {
+    const student = await openPage(SECTION.name);
+    const contents = findSection(student).getByRole('button', { name: 'Contents' });
+    await contents.click();
+    await student.getByRole('button', { name: 'Show all explanations' }).click();
+    await findSection(student).getByText(VERDICT).waitFor();
+
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    await student.reload();
+    await clickChoice(student, 0);
+    await student.getByText('Your teacher will reveal').waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
+    await contents.click();
+    expect(await student.getByRole('dialog').innerText()).not.toContain('Show all');
   });
 
   test('a passing error loses neither a vote nor a reveal, and does not blame the link', async () => {

@@ -63,14 +63,26 @@ test('counts only the first answer of each student, and remembers the solved lev
     'PUT',
     `report?student=${BEN}&place=free&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
   );
-  expect(await readSummary()).toEqual({
+  expect(await readSummary(`&reveal=${SECTION_NAME}`)).toEqual({
     studentCount: 2,
     openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
+    voteCountByLesson: { [SECTION_NAME]: 2 },
     votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 2 } },
-    withheldLessons: QUESTIONS.map(({ name }) => name),
+    withheldLessons: QUESTIONS.slice(1).map(({ name }) => name),
     join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
   });
+});
+
+test('tells only the number of votes before the reveal, and counts no vote after it', async () => {
+  const voteCountByLesson = { [SECTION_NAME]: 1 };
+  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  expect(await readSummary()).toEqual(expect.objectContaining({ voteCountByLesson, votes: {} }));
+
+  await readSummary(`&reveal=${SECTION_NAME}`);
+  for (const id of [ANN, BEN]) await put(`report?student=${id}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
+  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
+  expect(await readSummary()).toEqual(expect.objectContaining({ studentCount: 2, voteCountByLesson, votes }));
 });
 
 test.each([
