@@ -365,6 +365,6 @@ function listVoters({ servers }: Frame): readonly number[] | undefined {
   return isChanging ? undefined : servers.map(({ id }) => id);
 }
 
-function readField({ fields }: Message, name: string): number {
+export function readField({ fields }: Message, name: string): number {
   return Number(fields.find((field) => field.name === name)?.value);
 }

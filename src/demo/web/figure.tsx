@@ -4,12 +4,10 @@ import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
-import { findLeader } from '../lessons/run-history.ts';
-import { Cluster, describeRole, getLegendLabel } from './cluster.tsx';
+import { Cluster } from './cluster.tsx';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
-import { Term, useMedia } from './glyphs.tsx';
-import { chooseColumns, findRemovedEntries } from './log-columns.ts';
-import { Heading, Row } from './logs.tsx';
+import { useMedia } from './glyphs.tsx';
+import { LogFigure } from './log-figure.tsx';
 import { formatText } from './prose.tsx';
 import { createStillFragment, type Recording, recordSection, type Still, STILL_MS } from './recording.ts';
 
@@ -148,7 +146,7 @@ function usePlayback(
 /** Draws the ring or the logs, with only the parts that the section shows. */
 function Picture(props: { shows: Section['shows']; recording: Recording; still: Still }): ReactNode {
   const { shows, recording, still } = props;
-  const { trace, stills } = recording;
+  const { trace } = recording;
   const frame = at(trace, still.frameIndex);
   if (shows.includes('ring')) {
     const pending = frame.pending.filter(({ message, status }) => shows.includes(message.rpc) && status !== 'lost');
@@ -160,32 +158,7 @@ function Picture(props: { shows: Section['shows']; recording: Recording; still: 
     );
     return <Cluster trace={trace} frame={{ ...frame, servers, pending }} nowMs={still.nowMs} />;
   }
-  const columns = chooseColumns(at(trace, trace.length - 1).servers, [], 3);
-  const table = { columns, hasStateMachines: shows.includes('stateMachine'), leader: findLeader(frame) };
-  // The logs show no messages, so each row names the latest reply of its server to the RPC that the section is about.
-  const replies = trace
-    .slice(at(stills, 0).frameIndex + 1, still.frameIndex + 1)
-    .flatMap(({ sent }) => sent.filter(({ rpc, kind }) => kind !== 'request' && shows.includes(rpc)));
-  const allRemovedEntries = findRemovedEntries(trace, still.frameIndex);
-  const rows = frame.servers.map((server) => {
-    const reply = replies.findLast(({ from, term }) => from === server.id && term === server.currentTerm);
-    const mark = reply && `${reply.kind === 'accepted' ? '✓' : '✕'} ${getLegendLabel(reply)}`;
-    const removedEntries = allRemovedEntries.filter((each) => each.server === server.id);
-    return (
-      <Row key={server.id} {...{ ...table, server, removedEntries }} isSelected={false} incomingEntries={[]}>
-        <td className="status">
-          <div className={reply?.kind}>{mark ?? describeRole(server)}</div>
-          <Term term={server.currentTerm} />
-        </td>
-      </Row>
-    );
-  });
-  return (
-    <table className="logs">
-      <Heading {...table} />
-      <tbody>{rows}</tbody>
-    </table>
-  );
+  return <LogFigure {...props} />;
 }
 
 /** Gives a screen reader the facts that the picture shows. */

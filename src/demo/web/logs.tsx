@@ -2,6 +2,7 @@
 import { type ReactNode, useMemo, useState } from 'react';
 import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { findEntry, findLeader } from '../lessons/run-history.ts';
+import type { ComparedCell } from './causes.ts';
 import { chooseBadge, describeRole } from './cluster.tsx';
 import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
 import {
@@ -141,8 +142,10 @@ interface RowProps {
   readonly hasStateMachines: boolean;
   readonly isSelected: boolean;
   readonly onSelect?: LogsProps['onSelect'];
-  /** Further cells at the end of the row. */
-  readonly children?: ReactNode;
+  /** Replaces the button that names the server. */
+  readonly label?: ReactNode;
+  /** The cells of this row that a consistency check or a vote compares. */
+  readonly comparedCells?: readonly ComparedCell[];
 }
 
 export function Row(props: RowProps): ReactNode {
@@ -153,18 +156,24 @@ export function Row(props: RowProps): ReactNode {
   const compactedCount = columns.filter(({ last }) => last <= compactedIndex).length;
   const progress = leader?.progress.find((each) => each.id === id);
   const getCommitClass = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
+  const describeComparison = (index: number): string | undefined => {
+    const cell = props.comparedCells?.findLast((each) => each.index === index);
+    return cell && (cell.hasFailed ? 'failed' : 'true');
+  };
   return (
     <tr data-log={id} className={`is-${status}`}>
       <th scope="row" className={getCommitClass(0)}>
-        <button
-          aria-pressed={isSelected}
-          aria-label={`n${id}, ${describeRole(server)}, commitIndex ${status === 'crashed' ? 'lost' : commitIndex}`}
-          disabled={onSelect === undefined}
-          onClick={() => onSelect?.({ kind: 'server', id })}
-        >
-          {`n${id}`}
-          {badge !== undefined && <Icon name={badge} />}
-        </button>
+        {props.label ?? (
+          <button
+            aria-pressed={isSelected}
+            aria-label={`n${id}, ${describeRole(server)}, commitIndex ${status === 'crashed' ? 'lost' : commitIndex}`}
+            disabled={onSelect === undefined}
+            onClick={() => onSelect?.({ kind: 'server', id })}
+          >
+            {`n${id}`}
+            {badge !== undefined && <Icon name={badge} />}
+          </button>
+        )}
       </th>
       {compactedCount > 0 && (
         <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex}>
@@ -176,7 +185,7 @@ export function Row(props: RowProps): ReactNode {
         </td>
       )}
       {columns.slice(compactedCount).map((column) => (
-        <td key={column.first} className={getCommitClass(column.last)}>
+        <td key={column.first} className={getCommitClass(column.last)} data-compared={describeComparison(column.first)}>
           <Cell {...props} column={column} />
         </td>
       ))}
@@ -190,7 +199,6 @@ export function Row(props: RowProps): ReactNode {
           {value ?? '–'}
         </td>
       ))}
-      {props.children}
     </tr>
   );
 }

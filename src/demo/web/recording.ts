@@ -1,30 +1,29 @@
 /** Simulates the script of a section once, and cuts the run into the stills that its figure plays. A recording needs no simulator. */
 import { at } from '../../lib/assert.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
-import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
+import type { Trace } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { parseAction } from '../lessons/lesson.ts';
+import { type Exchange, listExchanges, type Moment } from './causes.ts';
+import { listLogMoments } from './log-moments.ts';
 import { Run } from './run.ts';
 import { formatMoment, RUN_SEPARATOR } from './scene.ts';
 
 /** What a figure shows for `STILL_MS` of real time. */
-export interface Still {
-  readonly frameIndex: number;
-  /** The virtual time, at or after that of the frame. */
-  readonly nowMs: number;
+export interface Still extends Moment {
   readonly caption: string;
 }
 
 export interface Recording {
   readonly trace: Trace;
   readonly stills: readonly Still[];
+  /** The requests and replies that a figure of logs draws. */
+  readonly exchanges: readonly Exchange[];
   /** The URL fragment that opens the whole run in free play. */
   readonly fragment: string;
 }
 
 export const STILL_MS = 16;
-/** Playback rests for this many stills after a change in the logs. */
-const CHANGE_STILLS = 16;
 /** The ratios of virtual time to real time, while messages fly and while only timers run. */
 const MESSAGE_SPEED = 0.004;
 const TIMER_SPEED = 0.12;
@@ -58,37 +57,49 @@ export function createStillFragment({ trace, stills, fragment }: Recording, { fr
 async function record(section: Section): Promise<Recording> {
   const run = await Run.start({ lesson: section }, { commands: [], endMs: 0 }, new AbortController().signal);
   const { time } = run.executor;
-  let still: Still = { frameIndex: time.trace().length - 1, nowMs: run.nowMs, caption: section.caption };
-  const stills = [still];
-  const hold = (count: number): unknown => stills.push(...Array.from({ length: count }, () => still));
-  // A picture without timers skips the time in which it does not change.
-  const isAnimated = section.shows.includes('timers');
+  const findPresent = (): Moment => ({ frameIndex: time.trace().length - 1, nowMs: run.nowMs });
+  let still: Still = { ...findPresent(), caption: section.caption };
+
+  // The whole script runs first, because only the future tells whether a message changes anything.
+  const steps: { end: Moment; caption: string | undefined }[] = [];
   for (const [line = '', caption] of section.script.map((each) => each.split(' => '))) {
     const action = parseAction(line);
     await waitForNextLine(action, run.executor.perform(action));
-    const trace = time.trace();
-    for (let frameIndex = still.frameIndex; frameIndex < trace.length; frameIndex++) {
-      const [frame, endMs] = [at(trace, frameIndex), trace[frameIndex + 1]?.atMs ?? run.nowMs];
-      const hasChanged = summarizeLogs(frame) !== summarizeLogs(at(trace, still.frameIndex));
-      if (hasChanged && !isAnimated) hold(CHANGE_STILLS);
-      still = { ...still, frameIndex, nowMs: isAnimated ? still.nowMs : frame.atMs };
-      if (!isAnimated) continue;
-      const isBusy = frame.pending.some(
-        ({ status, message }) => status === 'inFlight' && section.shows.includes(message.rpc),
-      );
-      const speed = isBusy ? MESSAGE_SPEED : TIMER_SPEED;
-      for (; still.nowMs < endMs; hold(1)) still = { ...still, nowMs: Math.min(endMs, still.nowMs + STILL_MS * speed) };
-    }
-    if (caption === undefined) continue;
-    still = { ...still, caption };
-    hold(Math.ceil(computeReadingMs(caption) / STILL_MS));
+    steps.push({ end: findPresent(), caption });
   }
   const trace = [...time.trace()];
   const fragment = [section.name, await time.share()].join(RUN_SEPARATOR);
   await run.close();
-  return { trace, fragment, stills: [...stills.filter((each) => each !== still), still] };
+
+  const exchanges = section.shows.includes('logs') ? listExchanges(trace, still.frameIndex) : [];
+  const stills = [still];
+  for (const { end, caption } of steps) {
+    const moments = section.shows.includes('timers')
+      ? listTimerMoments(trace, section, still, end)
+      : listLogMoments(trace, exchanges, still, end);
+    for (const moment of moments) {
+      still = { ...moment, caption: still.caption };
+      stills.push(still);
+    }
+    if (caption === undefined) continue;
+    still = { ...still, caption };
+    stills.push(...Array.from({ length: Math.ceil(computeReadingMs(caption) / STILL_MS) }, () => still));
+  }
+  return { trace, exchanges, fragment, stills: [...stills.filter((each) => each !== still), still] };
 }
 
-function summarizeLogs({ servers }: Frame): string {
-  return JSON.stringify(servers.map(({ role, status, log, commitIndex }) => [role, status, log, commitIndex]));
+/** Lists one moment for each still after `start`, up to `end`. A picture with timers skips no time. */
+function listTimerMoments(trace: Trace, { shows }: Section, start: Moment, end: Moment): Moment[] {
+  const moments: Moment[] = [];
+  let { nowMs } = start;
+  for (let frameIndex = start.frameIndex; frameIndex <= end.frameIndex; frameIndex++) {
+    const { pending } = at(trace, frameIndex);
+    const endMs = frameIndex === end.frameIndex ? end.nowMs : at(trace, frameIndex + 1).atMs;
+    const isBusy = pending.some(({ status, message }) => status === 'inFlight' && shows.includes(message.rpc));
+    while (nowMs < endMs) {
+      nowMs = Math.min(endMs, nowMs + STILL_MS * (isBusy ? MESSAGE_SPEED : TIMER_SPEED));
+      moments.push({ frameIndex, nowMs });
+    }
+  }
+  return [...moments, end];
 }

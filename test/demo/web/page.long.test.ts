@@ -168,7 +168,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Play (a) to (c)');
     await section.locator('[data-solved=true]').waitFor();
     await section.getByRole('button', { name: 'Previous caption' }).press('Enter');
-    await page.keyboard.press('Enter');
+    for (let i = 0; i < 3; i++) await page.keyboard.press('Enter');
     await section.getByText('n5 crashes before').waitFor();
 
     await section.getByRole('link', { name: 'Take over' }).press('Enter');
