@@ -126,20 +126,24 @@ function bundleDashboard() {
   });
 }
 
-/** Returns the licences of the packages that the given bundles contain. */
+/** Returns the licences of the packages that the given bundles contain. Identical texts are printed once. */
 function collectLicenses(bundles) {
   const chunks = bundles.flatMap(({ output }) => output);
   const paths = chunks.flatMap(({ moduleIds = [] }) => moduleIds.map((id) => normalize(id)));
   const packageFolder = /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/;
   const folders = new Set(paths.flatMap((path) => packageFolder.exec(path) ?? []));
-  const sections = [...folders].map((folder) => {
+
+  const packagesByText = new Map();
+  for (const folder of folders) {
     const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
     // Yoga's package lacks the file. Its sources name the same licence and owner as React's.
     const source = name === 'yoga-layout' ? 'node_modules/react' : folder;
     const file = readdirSync(source).find((each) => /^licen[cs]e/i.test(each));
     if (file === undefined) throw new Error(`The bundled package ${name} has no licence file`);
-    const text = readFileSync(join(source, file), 'utf8');
-    return `${name} ${version} (${license})\n\n${text.trim()}\n`;
-  });
+    const text = readFileSync(join(source, file), 'utf8').trim();
+    packagesByText.set(text, [...(packagesByText.get(text) ?? []), `${name} ${version} (${license})`]);
+  }
+
+  const sections = [...packagesByText].map(([text, packages]) => `${packages.toSorted().join('\n')}\n\n${text}\n`);
   return ['The bundles of Oxide-KV contain these packages.\n', ...sections.toSorted()].join('\n---\n\n');
 }

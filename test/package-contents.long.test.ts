@@ -86,7 +86,7 @@ describe('the published package', () => {
     const licences = readFileSync(join(packageDirectory, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8')
       .split('\n---\n\n')
       .slice(1);
-    expect(licences.map((text) => text.split(' ')[0])).toEqual(
+    expect(licences.flatMap((text) => text.slice(0, text.indexOf('\n\n')).match(/^\S+/gm) ?? [])).toEqual(
       expect.arrayContaining(['ink', 'react', 'yoga-layout', 'msgpackr', 'comlink']),
     );
     expect(licences.filter((text) => !/copyright/i.test(text))).toEqual([]);
