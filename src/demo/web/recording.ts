@@ -96,9 +96,10 @@ function listTimerMoments(trace: Trace, { shows }: Section, start: Moment, end: 
     const { pending } = at(trace, frameIndex);
     const endMs = frameIndex === end.frameIndex ? end.nowMs : at(trace, frameIndex + 1).atMs;
     const isBusy = pending.some(({ status, message }) => status === 'inFlight' && shows.includes(message.rpc));
+    // `endMs` belongs to the next frame, which is what free play would show at that time.
     while (nowMs < endMs) {
-      nowMs = Math.min(endMs, nowMs + STILL_MS * (isBusy ? MESSAGE_SPEED : TIMER_SPEED));
       moments.push({ frameIndex, nowMs });
+      nowMs = Math.min(endMs, nowMs + STILL_MS * (isBusy ? MESSAGE_SPEED : TIMER_SPEED));
     }
   }
   return [...moments, end];

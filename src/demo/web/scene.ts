@@ -89,10 +89,14 @@ function cutPlaythrough(playthrough: Playthrough, moment: string | undefined): P
   if (moment === undefined) return playthrough;
   const match = /^(\d+)-(\d+(?:\.\d+)?)$/.exec(moment);
   const endMs = Number(match?.[2]);
-  if (match === null || endMs > playthrough.endMs) {
+  const commandCount = Number(match?.[1]);
+  const commands = playthrough.commands.slice(0, commandCount);
+
+  const areCommandsPast = commands.length === commandCount && commands.every(({ atMs }) => atMs <= endMs);
+  if (match === null || endMs > playthrough.endMs || !areCommandsPast) {
     throw new OxideError('bad_request', `This run has no moment "${moment.slice(0, 40)}"`);
   }
-  return { commands: playthrough.commands.slice(0, Number(match[1])), endMs };
+  return { commands, endMs };
 }
 
 /**

@@ -42,6 +42,17 @@ test.each(SECTIONS)('free play opens in the state of a caption of "$title"', asy
   expect(at(getFrame(player).servers, 2).status).toBe('crashed');
 });
 
+test.each(SECTIONS)('no still of "$title" links to a moment at which the next event has happened', async (section) => {
+  const { stills, trace } = await recordSection(section);
+  const lateStills = stills.filter(({ frameIndex, nowMs }) => {
+    const next = trace[frameIndex + 1];
+    // A link counts commands, so it can end before one. It cannot separate other events that share their time.
+    if (next === undefined || next.events.some(({ kind }) => kind === 'command')) return false;
+    return next.atMs > at(trace, frameIndex).atMs && nowMs >= next.atMs;
+  });
+  expect(lateStills).toEqual([]);
+});
+
 test('a run that was taken over can be shared', async () => {
   const recording = await recordSection(at(SECTIONS, 5));
   const player = await openPlayer(createStillFragment(recording, at(recording.stills, 20)));
@@ -50,7 +61,7 @@ test('a run that was taken over can be shared', async () => {
   expect(pickState(getFrame(copy))).toEqual(pickState(getFrame(player)));
 });
 
-test.each(['x', '1-NaN', '1-99999999'])('a link with the moment "%s" is refused', async (moment) => {
+test.each(['x', '1-NaN', '1-99999999', '99-400', '1-0'])('a link with the moment "%s" is refused', async (moment) => {
   const { fragment } = await recordSection(at(SECTIONS, 0));
   const { view } = await openPlayer(`${fragment}&${moment}`);
   expect(view.notice).toBe(`This run has no moment "${moment}"`);
