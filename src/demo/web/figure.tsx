@@ -1,5 +1,5 @@
 /** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
-import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useRef, useState } from 'react';
+import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Frame } from '../../sim/time-travel/trace.ts';
@@ -124,7 +124,8 @@ function usePlayback(
     departureIndexes.delete(section);
     return seek(restingIndex ?? 0, restingIndex === undefined);
   });
-  useEffect(() => begin(), [lastIndex]);
+  // This runs before the browser paints, or a figure that opens at a later still would flash its first one.
+  useLayoutEffect(() => begin(), [lastIndex]);
   const end = useEffectEvent(() => seek(lastIndex, false));
   useEffect(() => {
     if (startMs === undefined) return undefined;
