@@ -55,28 +55,12 @@ writeFileSync('dist/oxide-kv.html', renderPage(page));
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */
 function bundlePage() {
   const shims = resolve('src/demo/web/node-shims.ts');
-  // The shims replace the modules of Node.js, directories and ports, and the connection to a real etcd.
-  const replaced = /^node:|\/(?:cluster-directory|virtual-servers|etcd\/connection)\.ts$/;
-  // The page never uses these features. Methods refer to them, and a bundler cannot drop an unused method.
-  const unusedFiles = [
-    'src/client/lock.ts',
-    'src/client/scan.ts',
-    'src/client/subscription.ts',
-    'src/client/transaction.ts',
-    'src/client/watch.ts',
-    'src/node/backup.ts',
-    'src/sim/script/revision-history.ts',
-    'src/sim/time-travel/cluster-proxy.ts',
-  ].map((path) => resolve(path));
-  const resolveId = (id, importer = '') => {
-    const isUnused = unusedFiles.includes(resolve(dirname(importer), id));
-    return isUnused || replaced.test(id) ? shims : null;
-  };
-
+  // The shims replace the modules of Node.js, directories, ports and backup files, and the connection to a real etcd.
+  const replaced = /^node:|\/(?:cluster-directory|virtual-servers|bolt-file|etcd\/connection)\.ts$/;
   return build({
     input: 'src/demo/web/main.tsx',
     platform: 'browser',
-    plugins: [{ name: 'shims', resolveId }],
+    plugins: [{ name: 'shims', resolveId: (id) => (replaced.test(id) ? shims : null) }],
     transform: {
       define: { 'process.env.NODE_ENV': '"production"' },
       inject: {

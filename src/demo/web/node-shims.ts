@@ -1,6 +1,5 @@
 /**
- * The browser build imports this file in place of the `node:` modules, and of the features that the page never uses.
- * Browsers provide nearly everything that the store needs.
+ * The browser build imports this file in place of the `node:` modules. Browsers provide nearly everything that the store needs.
  */
 import { crc32 as computeCrc32 } from '../../lib/crc32.ts';
 
@@ -57,23 +56,8 @@ export class AsyncLocalStorage<T> {
 export const [connect, isIP, types] = [undefined, undefined, undefined];
 export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
 
-/** No command of the page scans, watches or runs a transaction. A shared run replays such requests without a client. */
-export const [PagedScan, readPages, captureScanArguments] = [undefined, undefined, undefined];
-export const [watch, Subscription] = [undefined, undefined];
-export const [runTransaction, createSnapshotView, createIncrementFunction] = [undefined, undefined, undefined];
-
-/** Clients call these checks before a request. Without transactions and locks, there is nothing to find. */
-export function checkNoSelfConflict(): void {}
-export function warnIfLockEnded(): void {}
-
-/** Every client has a set of locks, and every node a set of backups. On the page, they stay empty. */
-class EmptySet {
-  close(): void {}
-}
-export const [Locks, Backups] = [EmptySet, EmptySet];
-
-/** Only real clusters need the former, and only the test server needs the latter. */
-export const [RevisionHistory, ClusterProxy] = [undefined, undefined];
+/** The page saves no backups. */
+export const encodeBoltFile = undefined;
 
 /** A page has no process, so every property of `process` that the store reads is undefined. */
 export const process = {};
