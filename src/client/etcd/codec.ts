@@ -52,6 +52,8 @@ function defineMethod<TRequest, TResponse>(
 
 const txn = defineMethod('KV/Txn', m.TxnRequest, m.TxnResponse);
 const leaseGrant = defineMethod('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantResponse);
+/** This method is a stream, on which the client sends only one request. */
+const leaseKeepAlive = defineMethod('Lease/LeaseKeepAlive', m.LeaseRequest, m.LeaseKeepAliveResponse);
 const leaseRevoke = defineMethod('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
 const timeToLive = defineMethod('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
 const leases = defineMethod('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
@@ -104,8 +106,16 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
       return leaseRevoke({ ID: operation.id }, ({ header }) =>
         createWriteResponse({ kind: 'leaseRevoke', revision: getRevision(header), id: operation.id }),
       );
-    case 'compact':
     case 'leaseKeepAlive':
+      return leaseKeepAlive({ ID: operation.id }, ({ header, TTL }) =>
+        createWriteResponse({
+          kind: 'leaseKeepAlive',
+          revision: getRevision(header),
+          id: operation.id,
+          ttlSeconds: TTL,
+        }),
+      );
+    case 'compact':
     case 'leaseClock':
     case 'evictSessions':
       return rejectUnsupported(operation.kind);
