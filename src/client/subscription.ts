@@ -68,10 +68,14 @@ export class Subscription {
     return undefined;
   }
 
-  /** Resolves when a key of the range is deleted, or after {@link end}. It then ends the subscription. */
-  async waitForDeletion(): Promise<void> {
+  /** Returns the revision of the next deletion in the range, or undefined after {@link end}. It ends the subscription. */
+  async waitForDeletion(): Promise<number | undefined> {
     try {
-      while (!this.#isEnded) if ((await this.next())?.changes.some(({ version }) => version === 0) === true) return;
+      while (!this.#isEnded) {
+        const deletion = (await this.next())?.changes.find(({ version }) => version === 0);
+        if (deletion !== undefined) return deletion.modRevision;
+      }
+      return undefined;
     } finally {
       this.end();
     }

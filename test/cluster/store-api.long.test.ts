@@ -225,10 +225,10 @@ describe('lock()', () => {
       const next = client.lock('long', () => time.nowMs());
       await sleepFor(time, 200);
 
-      // The waiter has tried the lock, and has joined its queue.
-      expect(writeSpy).toHaveBeenCalledTimes(2);
+      // The waiter has tried the lock, has got a lease, and has joined the queue.
+      expect(writeSpy).toHaveBeenCalledTimes(3);
       await sleepFor(time, 500);
-      expect(writeSpy).toHaveBeenCalledTimes(2);
+      expect(writeSpy).toHaveBeenCalledTimes(3);
 
       const freedMs = time.nowMs();
       release();

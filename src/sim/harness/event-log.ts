@@ -136,10 +136,16 @@ function isRevisionQuery(query: Query): boolean {
 export function formatRequest(request: Request): string {
   const operation = decodeWriteOperation(request)?.operation;
   const step = request.kind === 'query' ? request.query : operation;
-  const { range } = (step?.kind === 'txn' ? step.compares[0] : step?.kind === 'deleteRange' ? step : undefined) ?? {};
-  if (range?.start.startsWith(LOCK_QUEUE_PREFIX) === true) return '';
+  if (isLockQueueStep(step)) return '';
   if (request.kind === 'query') return formatQuery(request.query);
   return operation === undefined ? '' : formatOperation(operation);
+}
+
+/** Returns whether a step only serves the queue of a lock. A client grants and renews leases for no other purpose. */
+function isLockQueueStep(step: Operation | Query | undefined): boolean {
+  if (step?.kind === 'deleteRange') return step.range.start.startsWith(LOCK_QUEUE_PREFIX);
+  if (step?.kind !== 'txn') return step?.kind === 'leaseGrant' || step?.kind === 'leaseKeepAlive';
+  return step.compares[0]?.range.start.startsWith(LOCK_QUEUE_PREFIX) ?? isLockQueueStep(step.success[0]);
 }
 
 function formatQuery(query: Query): string {
