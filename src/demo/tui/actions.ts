@@ -1,6 +1,6 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
 import { at } from '../../lib/assert.ts';
-import type { Controls, NodeSummary, DashboardState } from './dashboard-state.ts';
+import type { Controls, NodeFault, NodeSummary, DashboardState } from './dashboard-state.ts';
 import { isVoter } from './queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
@@ -18,6 +18,10 @@ export interface KeyAction {
  */
 export const LOAD_RATES = [2, 20, 0] as const;
 
+/** A disk that has failed is not among these, because its node needs a restart. */
+const DISK_FAULTS: readonly NodeFault[] = ['disk slow', 'disk full', 'disk failing', 'disk exhausted'];
+const CLOCK_FAULTS: readonly NodeFault[] = ['clock fast', 'clock slow', 'clock gaining', 'clock losing'];
+
 /** The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node. */
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', ({ node, uiState }) => [
@@ -29,8 +33,8 @@ export const HOTKEYS: readonly KeyAction[] = [
     const downNode = candidates.find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
     return [`restart n${(downNode ?? node).id}`];
   }),
-  defineAction('z', 'freeze', 'freeze it, or thaw it', createRepair(/^frozen/, 'thaw $node', 'freeze $node')),
-  defineAction('x', 'isolate', 'isolate it, or rejoin it', createRepair(/^isolated/, 'rejoin $node', 'isolate $node')),
+  defineAction('z', 'freeze', 'freeze it, or thaw it', createRepair(['frozen'], 'thaw $node', 'freeze $node')),
+  defineAction('x', 'isolate', 'isolate it, or rejoin it', createRepair(['isolated'], 'rejoin $node', 'isolate $node')),
   defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
   defineAction('h', 'heal', 'heal all links', 'heal'),
   defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ summary: { loadRate } }) => {
@@ -55,10 +59,10 @@ export const MENU: readonly KeyAction[] = [
   defineAction('l', 'Lossy links', 'half of its messages are lost', createLinkFault('lossy', '50%')),
   defineAction('f', 'Full disk', 'it cannot append to its log', 'disk $node full'),
   defineAction('x', 'Failing disk', 'its next write fails, and it stops', 'disk $node failing'),
-  defineAction('d', 'Repair the disk', 'writes succeed again', createRepair(/^disk (?!failed)/, 'disk $node healthy')),
+  defineAction('d', 'Repair the disk', 'writes succeed again', createRepair(DISK_FAULTS, 'disk $node healthy')),
   defineAction('+', 'Fast clock', 'its timeouts fire ten times too soon', 'clock $node fast'),
   defineAction('-', 'Slow clock', 'its timeouts fire ten times too late', 'clock $node slow'),
-  defineAction('=', 'Repair the clock', 'its rate is right again', createRepair(/^clock/, 'clock $node normal')),
+  defineAction('=', 'Repair the clock', 'its rate is right again', createRepair(CLOCK_FAULTS, 'clock $node normal')),
   defineAction('t', 'Transfer leadership', 'it becomes the leader', 'transfer $node'),
   defineAction('n', 'Snapshot', 'it compacts its log', 'snapshot $node'),
   defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),
@@ -66,12 +70,12 @@ export const MENU: readonly KeyAction[] = [
 ];
 
 /** The faults that keep a voter out of a majority, with the commands that repair them. */
-const REPAIRS = [
-  [/crashed|stopped|disk failed/, 'restart $node'],
-  [/frozen/, 'thaw $node'],
-  [/disk full/, 'disk $node healthy'],
-  [/isolated|minority|link cut|lossy/, 'heal'],
-] as const;
+const REPAIRS: readonly (readonly [faults: readonly NodeFault[], repair: string])[] = [
+  [['crashed', 'stopped', 'disk failed'], 'restart $node'],
+  [['frozen'], 'thaw $node'],
+  [['disk full'], 'disk $node healthy'],
+  [['isolated', 'minority', 'link cut', 'lossy link'], 'heal'],
+];
 
 export const STORE_CONTROLS: Controls = {
   unavailableKeys: [],
@@ -104,12 +108,16 @@ function defineAction(key: string, label: string, help: string, commands: string
  * Returns a `toCommands` function that repairs a fault, or runs `otherwise` if there is none. A selection that follows the leader
  * moves away from a faulty node, so all nodes are searched unless the user has chosen one.
  */
-function createRepair(fault: RegExp, repair: string, otherwise = repair): KeyAction['toCommands'] {
+function createRepair(faults: readonly NodeFault[], repair: string, otherwise = repair): KeyAction['toCommands'] {
   return ({ node, nodes, uiState }) => {
     const candidates = uiState.chosenNodeId === node.id ? [node] : [node, ...nodes];
-    const faultyNode = candidates.find(({ faults }) => faults.some((each) => fault.test(each)));
+    const faultyNode = candidates.find((each) => hasAnyFault(each, faults));
     return [(faultyNode === undefined ? otherwise : repair).replace('$node', `n${(faultyNode ?? node).id}`)];
   };
+}
+
+function hasAnyFault(node: NodeSummary, faults: readonly NodeFault[]): boolean {
+  return node.faults.some((fault) => faults.includes(fault));
 }
 
 export function createContext(dashboard: DashboardState): ActionContext {
@@ -127,8 +135,8 @@ export function describeAction(action: KeyAction, context: ActionContext): strin
 /** Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault. */
 export function adviseRepairs(context: ActionContext): string {
   const voters = context.summary.leader === 0 ? listUsefulVoters(context.nodes) : [];
-  const steps = REPAIRS.flatMap(([fault, repair]) => {
-    const faultyVoters = voters.filter(({ faults }) => fault.test(faults.join()));
+  const steps = REPAIRS.flatMap(([faults, repair]) => {
+    const faultyVoters = voters.filter((voter) => hasAnyFault(voter, faults));
     const commands = faultyVoters.map(({ id }) => repair.replace('$node', `n${id}`));
     const hotkey = HOTKEYS.find(({ toCommands }) => commands.includes(toCommands(context).join()));
     if (hotkey !== undefined) return `press ${hotkey.key} to ${hotkey.toCommands(context).join()}`;

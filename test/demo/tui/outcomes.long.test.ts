@@ -52,8 +52,10 @@ test.each<[steps: (string | number)[], expected: string, source: string]>([
   [['freeze n1', 20, 'thaw n1'], 'Leader n1 froze and thawed. n1 still leads.', 'n1'],
   [['partition n1 | n2 n3'], 'Leader n1 was cut off. L took over in T s.', 'L'],
   [['wipe n2'], 'n2 was wiped. n1 still leads.', 'n1'],
-  [['wipe n2', 'restart n2'], 'n2 was wiped and restarted. n1 still leads. n2 did not catch up.', 'n1'],
+  [['wipe n2', 'restart n2'], 'n2 was wiped and restarted. n1 still leads. n2 has not caught up yet.', 'n1'],
   [['disk n2 slow'], 'n2 got a slow disk. n1 still leads.', 'n1'],
+  [['disk n2 slow', 'disk n3 slow'], 'n2 and n3 got slow disks. n1 still leads.', 'n1'],
+  [['slow n2>n3 5ms', 'slow n2>n1 5ms'], 'n2 got slow links to n1 and n3. n1 still leads.', 'n1'],
   [['add learner'], 'n4 joined as a learner. n1 still leads.', 'n4'],
   [['remove n3'], 'n3 was removed. n1 still leads.', 'n1'],
   [['remove n1'], 'Leader n1 was removed. L took over in T s.', 'L'],
@@ -92,6 +94,53 @@ test('many changes at once do not push the result out of two rows of a small ter
   expect(wrap(outcome?.text ?? '', SMALL_TERMINAL.width - 3, 2).join(' ')).toMatch(/ read back from [^…]+\.$/);
 });
 
+test('each change of a link has an outcome', async () => {
+  const { play } = await start({ nodes: 5 });
+  const causes = {
+    'cut n1>n2': 'Leader n1 lost the link to n2',
+    'cut n1>n3': 'Leader n1 lost the link to n3',
+    'heal n1>n2': 'Leader n1 regained a healthy link to n2',
+    'lossy n1>n3 1%': 'Leader n1 got a lossy link to n3',
+    'lossy n1>n3 2%': 'Leader n1 got a lossy link to n3',
+    heal: 'Leader n1 regained a healthy link to n3',
+    'partition n1 n2 n3 | n4 n5': 'n4 and n5 were cut off',
+    'isolate n5': 'n4 lost the link to n5; n5 lost the link to n4',
+  };
+  for (const [command, cause] of Object.entries(causes)) {
+    expect((await play(command))?.text).toContain(`${cause}. n1 still leads. All 3`);
+  }
+});
+
+describe('a node that has not caught up yet', () => {
+  test('is read once it has, including the writes of the wait', async () => {
+    const { play } = await start();
+    await play('crash n2', 'set x 4', 100, 'hold append n1>n2');
+    expect((await play('restart n2'))?.text).toContain('n2 has not caught up yet. All 4');
+    expect(await play('set x 5', 100, 'release')).toEqual({
+      stage: 'final',
+      tone: 'good',
+      text: 'n2 restarted. n1 still leads. All 5 acknowledged writes were read back from n2.',
+    });
+  });
+
+  test('gets a final outcome even if a slow link keeps it behind a steady load', async () => {
+    const { outcomes, announced, give, play } = await start();
+    await play('load 2', 'crash n2', 'slow n1>n2 5s');
+    expect((await play('restart n2'))?.stage).toBe('provisional');
+    for (let round = 0; round < 60 && outcomes.current?.stage !== 'final'; round++) await give(1000);
+    expect(announced.slice(2)).toMatchObject([{ tone: 'good', text: expect.stringMatching(/from n2\.$/) }]);
+  });
+
+  test('causes no further reads, and is not blamed for a later election', async () => {
+    const { cluster, play } = await start();
+    await play('wipe n2', 'restart n2');
+    const read = vi.spyOn(cluster, 'readKeyspace');
+    expect(await play()).toBeUndefined();
+    expect(read).not.toHaveBeenCalled();
+    expect((await play('transfer n3'))?.text).toMatch(/^n1 stopped leading\. n3 took over/);
+  });
+});
+
 test('a disk that fails is one fault', async () => {
   const { play } = await start();
   expect((await play('disk n2 failing', 'set x 4'))?.text).toMatch(/^n2 got a failing disk and stopped\. /);
@@ -122,11 +171,13 @@ test('writes that were compacted out of the history are not said to be read back
 
 test('a replica that does not respond is not said to have the writes', async () => {
   const { cluster, play } = await start();
-  vi.spyOn(cluster, 'readKeyspace').mockRejectedValue(new Error('timeout'));
+  const read = vi.spyOn(cluster, 'readKeyspace').mockRejectedValue(new Error('timeout'));
   expect(await play('crash n1')).toMatchObject({
     tone: 'warning',
-    text: expect.stringContaining('could not be read back'),
+    text: expect.stringMatching(/could not be read back from n\d yet/),
   });
+  read.mockRestore();
+  expect(await play()).toMatchObject({ stage: 'final', text: expect.stringContaining('All 3 acknowledged writes') });
 });
 
 test('the check does not change a simulated run', async () => {

@@ -64,6 +64,12 @@ export class OutcomeCheck {
     const named = /n(\d+) (took over|was elected|still leads|leads)/.exec(text);
     if (named === null) return [];
     const comparisons = [check('outcome', Number(named[1]) === leader?.id, `names the wrong leader`)];
+    const laggingNames = /[^.]*(?= not caught up yet)/.exec(text)?.[0].match(/n\d+/g) ?? [];
+    for (const name of laggingNames) {
+      const status = observation.nodes.find(({ id }) => name === `n${id}`)?.status;
+      const hasCaughtUp = status !== undefined && status.raft.applied === leader?.raft.last.index;
+      comparisons.push(check('outcome', !hasCaughtUp, `is false: ${name} has caught up`));
+    }
     const countMatch = /(?:LOST: ([\d,]+) of|All|The) ([\d,]+) acknowledged write/.exec(text);
     if (countMatch === null || leader === undefined || text === this.#auditedText) return comparisons;
     const [lostCount, count] = [countMatch[1], countMatch[2]].map((digits) => Number(digits?.replaceAll(',', '') ?? 0));
