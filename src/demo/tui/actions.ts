@@ -11,6 +11,8 @@ export interface KeyAction {
   readonly label: string;
   readonly help: string;
   readonly toCommands: (context: ActionContext) => readonly string[];
+  /** What the user is told if there are no commands. Without it, the reason is that a single node has no links. */
+  readonly refusal?: string;
 }
 
 /**
@@ -27,12 +29,10 @@ export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', ({ node, uiState }) => [
     uiState.chosenNodeId === undefined ? 'crash leader' : `crash n${node.id}`,
   ]),
-  defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes, uiState }) => {
-    // After the node that the user has chosen, a voter that still has its data does the most for a majority.
-    const candidates = [...(uiState.chosenNodeId === node.id ? [node] : []), ...listUsefulVoters(nodes), ...nodes];
-    const downNode = candidates.find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
-    return [`restart n${(downNode ?? node).id}`];
-  }),
+  {
+    ...defineAction('r', 'restart', 'restart a crashed node', restartDownNodes),
+    refusal: 'No node is down, so there is nothing to restart. Press c to crash one.',
+  },
   defineAction('z', 'freeze', 'freeze it, or thaw it', createRepair(['frozen'], 'thaw $node', 'freeze $node')),
   defineAction('x', 'isolate', 'isolate it, or rejoin it', createRepair(['isolated'], 'rejoin $node', 'isolate $node')),
   defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
@@ -67,6 +67,7 @@ export const MENU: readonly KeyAction[] = [
   defineAction('n', 'Snapshot', 'it compacts its log', 'snapshot $node'),
   defineAction('a', 'Add a member', 'a new node catches up, then votes', 'add'),
   defineAction('v', 'Remove the member', 'it leaves for good; Enter confirms', 'remove $node'),
+  defineAction('k', 'Crash all nodes', 'their disks survive; r restarts them all', 'crash all'),
 ];
 
 /** The faults that keep a voter out of a majority, with the commands that repair them. */
@@ -85,6 +86,7 @@ export const STORE_CONTROLS: Controls = {
     ['get x, del x', 'read, delete key'],
     ['get x via n2', 'ask one node'],
     ['cas x 1 2', 'compare and set'],
+    ['crash all', 'r restarts them'],
     ['partition n1 | n2', 'split the nodes'],
     ['cut n1>n2', 'cut one link'],
     ['slow n1>n2 40ms', 'delay one link'],
@@ -116,6 +118,20 @@ function createRepair(faults: readonly NodeFault[], repair: string, otherwise = 
   };
 }
 
+/** Restarts one node that is down, or the whole cluster if all of it is down. */
+function restartDownNodes({ node, nodes, uiState }: ActionContext): readonly string[] {
+  if (isClusterDown(nodes)) return ['restart all'];
+
+  // After the node that the user has chosen, a voter that still has its data does the most for a majority.
+  const candidates = [...(uiState.chosenNodeId === node.id ? [node] : []), ...listUsefulVoters(nodes), ...nodes];
+  const downNode = candidates.find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
+  return downNode === undefined ? [] : [`restart n${downNode.id}`];
+}
+
+function isClusterDown(nodes: readonly NodeSummary[]): boolean {
+  return nodes.every(({ role }) => role === 'down');
+}
+
 function hasAnyFault(node: NodeSummary, faults: readonly NodeFault[]): boolean {
   return node.faults.some((fault) => faults.includes(fault));
 }
@@ -127,13 +143,15 @@ export function createContext(dashboard: DashboardState): ActionContext {
 
 /** Returns what a key does now, such as `thaw n2`. The label names a node only if that is not the selected one. */
 export function describeAction(action: KeyAction, context: ActionContext): string {
-  const [, verb, target] = /^(?!crash)(\w+) (n\d+)(?: [a-z]+)?$/.exec(action.toCommands(context).join()) ?? [];
+  const [, verb, target] = /^(?!crash)(\w+) (n\d+|all)(?: [a-z]+)?$/.exec(action.toCommands(context).join()) ?? [];
   const suffix = target === undefined || target === `n${context.node.id}` ? '' : ` ${target}`;
   return MENU.includes(action) ? action.label + (suffix && ` of${suffix}`) : (verb ?? action.label) + suffix;
 }
 
 /** Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault. */
 export function adviseRepairs(context: ActionContext): string {
+  if (isClusterDown(context.nodes)) return ' (No leader: press r to restart all.)';
+
   const voters = context.summary.leader === 0 ? listUsefulVoters(context.nodes) : [];
   const steps = REPAIRS.flatMap(([faults, repair]) => {
     const faultyVoters = voters.filter((voter) => hasAnyFault(voter, faults));

@@ -136,10 +136,11 @@ function handleHotkey(key: string, context: ActionContext): KeyResult | undefine
   return { commands: key === ' ' && context.summary.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
 }
 
-function startAction({ toCommands }: KeyAction, context: ActionContext): KeyResult {
+function startAction({ toCommands, refusal }: KeyAction, context: ActionContext): KeyResult {
   const commands = toCommands(context);
-  if (commands.length === 0)
-    return createWarningResult('A single node has no links. Press m, then a, to add a member.');
+  if (commands.length === 0) {
+    return createWarningResult(refusal ?? 'A single node has no links. Press m, then a, to add a member.');
+  }
   // A removal cannot be undone, so its key only types the command, and the user confirms it with Enter.
   const text = commands.join();
   return text.startsWith('remove') ? { input: { kind: 'command', text } } : { commands };

@@ -35,7 +35,8 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   if (action.kind === 'change' && action.change.kind === 'transfer' && action.change.node === view.leader)
     return `n${view.leader} is already the leader`;
   if (action.kind === 'restartAll' && nodes.every(({ state }) => state !== 'crashed')) return 'no node is down';
-  if (action.kind === 'cutPower' && nodes.every(({ state }) => state === 'crashed')) return 'every node is down';
+  const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
+  if (stopsAllNodes && nodes.every(({ state }) => state === 'crashed')) return 'every node is down';
   if (action.kind === 'heal' && links.length === 0 && !nodes.some(({ isIsolated }) => isIsolated))
     return 'no link has a fault';
   if (action.kind === 'partition' && isPartitionInPlace(action, view)) return 'the nodes are already grouped like this';

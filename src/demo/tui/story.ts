@@ -23,7 +23,7 @@ const FAULTS: readonly (readonly [inject: (names: string[], quorum: number) => s
   [([leader]) => [`crash ${leader}`], 'restart all'],
   [(names, quorum) => [`partition ${names.slice(0, -quorum).join(' ')} | ${names.slice(-quorum).join(' ')}`], 'heal'],
   [(names, quorum) => names.slice(quorum - 1).map((name) => `crash ${name}`), 'restart all'],
-  [(names) => names.map((name) => `crash ${name}`), 'restart all'],
+  [() => ['crash all'], 'restart all'],
 ];
 
 /** Plays four faults and their repairs on a new cluster of at least three nodes. */

@@ -51,6 +51,7 @@ interface ActionFields {
   /** Injects a fault into the disk or the clock of a node, or removes the fault. */
   readonly disk: NodeTarget & Pick<Hardware, 'disk'>;
   readonly clock: NodeTarget & Pick<Hardware, 'clock'>;
+  readonly crashAll: object;
   readonly restartAll: object;
   readonly partition: { readonly groups: PartitionGroups };
   readonly heal: object;
@@ -181,6 +182,13 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   clock: {
     format: ({ node, clock }) => `clock ${formatNode(node)} ${clock}`,
     perform: ({ node, clock }, { cluster }) => cluster.node(node).setClock(clock),
+  },
+  crashAll: {
+    format: () => 'crash all',
+    async perform(_, { cluster }) {
+      const liveNodes = cluster.nodes.filter(({ state }) => state !== 'crashed' && state !== 'stopped');
+      await Promise.all(liveNodes.map((node) => node.crash()));
+    },
   },
   restartAll: {
     format: () => 'restart all',

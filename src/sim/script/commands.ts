@@ -66,6 +66,7 @@ export const COMMANDS: readonly CommandDefinition[] = [
   defineLinkCommand('slow n1>n2 40ms', 'delay messages from n1 to n2', parseLinkDelay),
   defineLinkCommand('lossy n1>n2 50%', 'drop half the messages from n1 to n2', parseLinkLoss),
   defineLinkCommand('heal n1>n2', 'heal one link', () => ({})),
+  defineCommand('crash all', 'crash all nodes; their disks survive', { kind: 'crashAll' }),
   defineCommand('restart all', 'restart all crashed nodes', { kind: 'restartAll' }),
   markSimulatedOnly(defineCommand('power cut', 'cut the power of all nodes', { kind: 'cutPower' })),
   defineCommand('reset', 'delete all keys, heal all faults', { kind: 'reset' }),

@@ -38,6 +38,7 @@ const RESET_STEP_BY_ACTION: Readonly<Record<Action['kind'], ResetStep | 'nothing
   message: 'messages',
   crash: 'cluster',
   restart: 'cluster',
+  crashAll: 'cluster',
   restartAll: 'cluster',
   freeze: 'cluster',
   thaw: 'cluster',
@@ -127,7 +128,8 @@ export class TestExecutor implements TestServerContext {
     const crashedIds = this.#cluster.nodes.filter(({ state }) => state === 'crashed').map(({ id }) => id);
     // Like `restart n1`, `restart all` restarts what is running if there is nothing crashed to start.
     if (action.kind === 'restartAll' && crashedIds.length === 0) await this.#executor.perform({ kind: 'cutPower' });
-    if (action.kind === 'cutPower' && this.isDown) throwBadRequest('no node is running');
+    const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
+    if (stopsAllNodes && this.isDown) throwBadRequest('no node is running');
     if (action.kind === 'crash' && crashedIds.includes(action.node))
       throwBadRequest(`n${action.node} is crashed already`);
     if (action.kind === 'watchFault' && action.fault === 'disconnect' && this.#watchFaults.openCount === 0)

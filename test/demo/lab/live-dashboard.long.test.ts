@@ -55,6 +55,7 @@ test('a node that ignores commands and does not persist is told which stages it 
   ]);
   await pressAndExpect('Enter', /HEALTHY/);
   await pressAndExpect('w', /n\d got a command, but its log[^]*stage 2/);
+  await pressAndExpect(':crash all\r', /r restart all/);
   await pressAndExpect('r', /n\d forgot term \d+[^]*stage 4/);
 });
 

@@ -27,6 +27,7 @@ describe('key presses', () => {
       n: /n2 .*░░░/,
       a: /n4 ○ follower/,
       v: /n1 [○★].*\n.*n3 [○★]/,
+      k: /up 0\/3/,
     };
     for (const { key } of MENU) {
       // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need time.

@@ -94,7 +94,7 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
   },
   async 'all nodes crash'(episode, leader, followers) {
     await episode.press([leader, ...followers].flatMap((id) => [`${id}`, 'c']));
-    await episode.press(['r']);
+    await episode.type(`restart n${leader}`);
     await episode.type('restart all');
   },
   async 'the demo starts'(episode) {

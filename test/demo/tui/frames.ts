@@ -22,7 +22,7 @@ export function expectWellFormed(frame: string, { width, height }: typeof SMALL_
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
   const keys = HOTKEYS.map(({ key }) => key).filter((key) => key !== 'x' || !frame.includes('Menu for'));
   expect(frame).toMatch(
-    new RegExp(`^ ${keys.map((key) => `${key} [a-z]+( n\\d+)? +`).join('')}(on|target) n\\d+$`, 'm'),
+    new RegExp(`^ ${keys.map((key) => `${key} [a-z]+( n\\d+| all)? +`).join('')}(on|target) n\\d+$`, 'm'),
   );
 }
 

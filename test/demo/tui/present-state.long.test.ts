@@ -32,6 +32,7 @@ test.each([
   ['2z3zl', 'press z to thaw n2'],
   ['2z3z1', 'type ":thaw n2"'],
   ['2c3z', 'press r to restart n2, press z to thaw n3'],
+  ['mk', 'press r to restart all'],
   ['2x3x', 'press h to heal'],
   ['2mx3mx', 'press r to restart n3'],
   ['2mf3mf1c', 'press r to restart n1, type ":disk n2 healthy"'],
@@ -42,6 +43,20 @@ test.each([
   for (const [, key, command] of advice.matchAll(/press (.)|type "(.*)"/g)) await type(key ?? `${command}\r`, 3000);
   await read();
   expect(session.getState().summary.leader).not.toBe(0);
+});
+
+test.each(['r', '2r'])('%j on a healthy cluster crashes nothing', async (keys) => {
+  const { type, read } = await play(3);
+  await type(keys, 0);
+  expect(await read()).toMatch(/HEALTHY leader n1 term 1 up 3\/3.*No node is down/);
+});
+
+test.each([':crash all\r', '2z3cmk'])('after %j, one key restarts all nodes', async (keys) => {
+  const { type, draw, read } = await play(5, ':set x 1\r:set y 2\r', keys);
+  expect(await read()).toMatch(/up 0\/5.*r restart all/);
+  expectWellFormed(await draw(SMALL_TERMINAL), SMALL_TERMINAL);
+  await type('r', 3000);
+  expect(await read()).toMatch(/All 5 nodes restarted\..* All 2 acknowledged writes were read back from 5 nodes/);
 });
 
 test('a notice ends with the situation that it describes', async () => {

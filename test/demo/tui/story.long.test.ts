@@ -38,7 +38,7 @@ test.each([4, 9])('%i nodes go through four faults and their repairs, in order',
       [/\$ crash n1$/, /Leader n1 crashed.* took over/, /\$ restart all$/, repair],
       [/\$ partition /, /Leader n\d.* cut off.* took over/, /\$ heal$/, repair],
       [/\$ crash n\d; crash/, /no leader/i, /\$ restart all$/, repair],
-      [/\$ crash n\d; crash/, /All \d nodes crashed.*no leader/i, /\$ restart all$/, repair],
+      [/\$ crash all$/, /All \d nodes crashed.*no leader/i, /\$ restart all$/, repair],
     ].flatMap((patterns) => patterns.map((pattern): unknown => expect.stringMatching(pattern))),
   );
   expect(lines.at(-2)).toMatch(/^[1-9]\d+ writes were acknowledged\. The history is linearizable\.$/);
@@ -79,7 +79,7 @@ test('a repair without an effect ends the story, which does not claim that the c
 
 test('the verdict says so if writes were lost', async () => {
   const { cluster, runUntil } = await startStory(3);
-  await runUntil(/\$ crash n\d; crash n\d; crash/);
+  await runUntil(/\$ crash all/);
   for (const node of cluster.nodes) await node.wipe();
   expect(await runUntil(LAST_LINE, 150_000)).toMatch(/some were LOST/);
 });

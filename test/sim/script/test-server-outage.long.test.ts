@@ -47,6 +47,7 @@ function formatPost(path: string, body: string): string {
 
 test.each([
   [3, 'crash n1\ncrash n2\ncrash n3\nrestart all'],
+  [3, 'crash all\nrestart all'],
   [3, 'power cut\nrestart all'],
   [3, 'heal\nrestart all'],
   [1, 'restart n1'],

@@ -1,5 +1,5 @@
 /** Everything that a user can type. It is derived from the product's own tables, so that new keys and commands are included. */
-import { MENU } from '../../../../src/demo/tui/actions.ts';
+import { HOTKEYS, MENU } from '../../../../src/demo/tui/actions.ts';
 import type { DashboardState } from '../../../../src/demo/tui/dashboard-state.ts';
 import { handleKey } from '../../../../src/demo/tui/keys.ts';
 import { at } from '../../../../src/lib/assert.ts';
@@ -53,12 +53,14 @@ export function typeCommand(command: string): readonly string[] {
 
 function createKeyInput(key: string, screen: DashboardState): Input {
   const { commands, input } = handleKey(key, screen);
+  // A hotkey may have nothing to do on this screen, but act on a later one.
+  const isEffective = commands !== undefined || HOTKEYS.some((hotkey) => hotkey.key === key);
   return {
     name: `key ${key}`,
-    isEffective: commands !== undefined,
+    isEffective,
     chooseKeys(current, random) {
       if (input !== undefined) return [key, 'ctrl+u', random.pick(['a', 'l', 'e']), 'return'];
-      return commands === undefined ? [key] : [...chooseSelection(current, random), key];
+      return isEffective ? [...chooseSelection(current, random), key] : [key];
     },
   };
 }
