@@ -21,9 +21,9 @@ export function expectWellFormed(frame: string, { width, height }: typeof SMALL_
   for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
   const keys = HOTKEYS.map(({ key }) => key).filter((key) => key !== 'x' || !frame.includes('Menu for'));
-  expect(frame).toMatch(
-    new RegExp(`^ ${keys.map((key) => `${key} [a-z]+( n\\d+| all)? +`).join('')}(on|target) n\\d+$`, 'm'),
-  );
+  const hints = keys.map((key) => `${key} [a-z]+( n\\d+| all)?`).join(' +');
+  const row = width > 100 ? `${hints} +target n\\d+` : `n\\d+: ${hints}`;
+  expect(frame).toMatch(new RegExp(`^ ${row}$`, 'm'));
 }
 
 /** Checks each page of the dashboard at each terminal size, while the cluster has faults. */

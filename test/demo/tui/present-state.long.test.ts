@@ -59,6 +59,13 @@ test.each([':crash all\r', '2z3cmk'])('after %j, one key restarts all nodes', as
   expect(await read()).toMatch(/All 5 nodes restarted\..* All 2 acknowledged writes were read back from 5 nodes/);
 });
 
+test('the first outcome line says what c and t do', async () => {
+  const { type, read } = await play(3);
+  expect(await read()).toContain('Press c to crash the leader, or t to start the tour.');
+  await type('2', 0);
+  expect(await read()).toContain('Press c to crash n2,');
+});
+
 test('a notice ends with the situation that it describes', async () => {
   const { cluster, type, read } = await play(3);
   await type('c', 0);

@@ -32,7 +32,8 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const { uiState, selectedNodeId, summary, controls } = dashboard;
   const { input, notice } = uiState;
   const { time } = summary;
-  const gap = width >= 100 ? '    ' : '  ';
+  const isWide = width >= 100;
+  const gap = isWide ? '    ' : '  ';
   // While the menu is open, its items take the keys that they share with other actions.
   const isAvailable = ({ key }: Hint): boolean =>
     !controls.unavailableKeys.includes(key) && !(uiState.page === 'menu' && MENU.some((item) => item.key === key));
@@ -47,16 +48,30 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <Lines lines={wrapAlert(dashboard, width)} tone="bad" bold />
       <Lines lines={wrapNotice(dashboard, width)} tone={notice?.tone ?? 'bad'} bold />
-      <SpaceBetween>
-        {drawHints(hotkeys, hotkeyGap)}
-        <Span>
-          <Muted>{width >= 100 ? 'target ' : 'on '}</Muted>
-          <Accent>n{selectedNodeId}</Accent>
-        </Span>
-      </SpaceBetween>
+      {drawHotkeyRow(drawHints(hotkeys, hotkeyGap), selectedNodeId, isWide)}
       {time !== undefined && drawHints(timeKeys, gap)}
       {input === undefined ? drawHints(navigationKeys, gap) : drawPrompt(input, controls.commandHint, width - 2)}
     </Box>
+  );
+}
+
+/** In a narrow row the selected node comes first, because at the end it would read as a part of the last label. */
+function drawHotkeyRow(hints: ReactNode, selectedNodeId: number, isWide: boolean): ReactNode {
+  if (!isWide) {
+    return (
+      <Span>
+        <Span bold>n{selectedNodeId}:</Span> {hints}
+      </Span>
+    );
+  }
+  return (
+    <SpaceBetween>
+      {hints}
+      <Span>
+        <Muted>target </Muted>
+        <Accent>n{selectedNodeId}</Accent>
+      </Span>
+    </SpaceBetween>
   );
 }
 
