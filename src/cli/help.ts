@@ -6,6 +6,8 @@ import type { CliCommand } from './command.ts';
 
 const WIDTH = 96;
 
+type Row = readonly [name: string, text: string, ...unknown[]];
+
 export function formatCommandHelp(command: Omit<CliCommand, 'run'>, usage: string = formatUsage(command)): string {
   const lines = [`Usage: ${usage}`, ''];
   for (const paragraph of command.description) lines.push(...wrap(paragraph, WIDTH), '');
@@ -16,17 +18,19 @@ export function formatCommandHelp(command: Omit<CliCommand, 'run'>, usage: strin
   return `${lines.join('\n')}\n`;
 }
 
-export function formatProgramHelp(
-  commands: readonly (readonly [name: string, summary: string, ...unknown[]])[],
-): string {
+export function formatProgramHelp(commandsByHeading: Readonly<Record<string, readonly Row[]>>): string {
+  const allCommands = Object.values(commandsByHeading).flat();
+  const commandLines = Object.entries(commandsByHeading).flatMap(([heading, commands]) => [
+    `${heading}:`,
+    ...formatColumns(commands, allCommands),
+    '',
+  ]);
   const lines = [
     `Oxide-KV ${VERSION}: a distributed key-value store based on Raft, with one thread for each node`,
     '',
     'Usage: oxide-kv COMMAND [options]',
     '',
-    'Commands:',
-    ...formatColumns(commands),
-    '',
+    ...commandLines,
     'Options:',
     ...formatColumns([
       ['-h, --help', 'Show this help; for one command: oxide-kv help COMMAND'],
@@ -51,8 +55,9 @@ export function formatProgramHelp(
   return `${lines.join('\n')}\n`;
 }
 
-function formatColumns(rows: readonly (readonly [string, string, ...unknown[]])[]): readonly string[] {
-  const indentWidth = Math.max(...rows.map(([name]) => name.length)) + 4;
+/** The first column is wide enough for all of `alignedRows`. */
+function formatColumns(rows: readonly Row[], alignedRows = rows): readonly string[] {
+  const indentWidth = Math.max(...alignedRows.map(([name]) => name.length)) + 4;
   return rows.flatMap(([name, text]) => {
     const [first = '', ...rest] = wrap(text, WIDTH - indentWidth);
     return [`  ${name}`.padEnd(indentWidth) + first, ...rest.map((line) => ' '.repeat(indentWidth) + line)];
