@@ -52,8 +52,7 @@ describe('sim', () => {
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
     const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '2..2000', '--jobs', '1');
     expect(code).toBe(1);
-    expect(out).toMatch(/^Broken on purpose: \w/);
-    expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
+    expect(out).toMatch(/^Broken on purpose: \w.*\n\nSeed \d+ violates [a-z]+/);
     const [, shrunkCount, originalCount] = /^Script \((\d+) faults?, shrunk from (\d+) /m.exec(out) ?? [];
     expect(Number(shrunkCount)).toBeLessThan(Number(originalCount));
     const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
@@ -61,6 +60,7 @@ describe('sim', () => {
     expect(reproduceArgs).toMatch(/ --omit \d/);
     const replayed = await runSim(...reproduceArgs.split(' '));
     expect(replayed.code).toBe(1);
+    expect(replayed.out).toMatch(/^Broken on purpose: .*\n\nSeed /);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   });
 

@@ -1,5 +1,6 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
 import { availableParallelism, cpus, platform } from 'node:os';
+import { at } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
@@ -124,10 +125,9 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
   else {
     const { ok, failed, unknown } = report.operations;
     const speedup = Math.round(report.simulatedMs / 1000 / seconds);
-    out.line(
-      `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`,
-    );
-    if (failure !== undefined) reportFailure(fuzzRun, { seed, failure }, 0, context);
+    const statistics = `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`;
+    const printFailure = failure && (() => reportFailure(fuzzRun, { seed, failure }, 0, context));
+    printReport(fuzzRun, [statistics], printFailure, context);
   }
   return failure === undefined ? checkProgress(report.isVacuous ? 0 : 1, context) : EXIT.failed;
 }
@@ -144,13 +144,35 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
   const result = recordTotals(fuzzRun, totals, seconds, args);
   if (args.has('json')) out.json(result);
   else {
-    for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount)) out.line(line);
+    const statistics = describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount);
     const [firstFailure] = totals.failures;
-    if (firstFailure !== undefined) reportFailure(fuzzRun, firstFailure, isStopped ? 0 : SHRINK_RUNS_MAX, context);
+    const runsMax = isStopped ? 0 : SHRINK_RUNS_MAX;
+    const printFailure = firstFailure && (() => reportFailure(fuzzRun, firstFailure, runsMax, context));
+    printReport(fuzzRun, statistics, printFailure, context);
     if (isStopped) err.line('Stopped before all seeds were run');
   }
   if (isStopped) return EXIT.interrupted;
   return totals.failures.length === 0 ? checkProgress(totals.seeds - totals.vacuous, context) : EXIT.failed;
+}
+
+/**
+ * A run with `--broken` is made for its violation, so that comes first, and only the first line of the statistics
+ * follows. Other runs begin with the statistics, which name the failed seeds before the shrinking takes its time.
+ */
+function printReport(
+  { mutantName }: FuzzRun,
+  statistics: readonly string[],
+  printFailure: (() => void) | undefined,
+  { out }: Context,
+): void {
+  if (mutantName !== undefined && printFailure !== undefined) {
+    printFailure();
+    out.line('');
+    out.line(at(statistics, 0));
+  } else {
+    for (const line of statistics) out.line(line);
+    printFailure?.();
+  }
 }
 
 /** Returns the exit code of a run without violations, which passes only if at least one seed has tested something. */
