@@ -67,6 +67,17 @@ describe(
   },
 );
 
+test('simulate() reports a failure even if it cannot save the replay file', async () => {
+  const program = `
+    import { writeFileSync } from 'node:fs';
+    import { simulate } from '${new URL('../../dist/src/public/simulate.js', import.meta.url).href}';
+    writeFileSync('node_modules', '');
+    await simulate({}, async () => { throw new Error('wrong'); }).catch((error) => console.log(error.message));`;
+  const report = await runAndReadOutput(['--input-type=module', '-e', program], temporaryDirectory());
+
+  expect(report).toMatch(/^wrong\n\nSeed 1 fails[^]*could not be saved for a replay: E/);
+});
+
 test('outside a project, simulate() saves its replay file in a private folder', async () => {
   const directory = temporaryDirectory();
   const program = `

@@ -43,7 +43,7 @@ export async function explainFailure(
 ${failureTrace.lines.join('\n')}
 
 ${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
-Replay the run:        npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
+${offerReplay(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
 `,
   );
 }
@@ -106,11 +106,18 @@ export function formatResourceList(resourceLocations: ReadonlySet<string>): stri
   return [...resourceLocations].map((location) => `  ${location}`).join('\n');
 }
 
-/** Writes a file to a folder that is not under version control, and returns its path. */
-function saveReplayFile(name: string, text: string): string {
-  const path = join(makeReplayFolder(), name);
-  writeFileSync(path, `${text}\n`);
-  return path;
+/**
+ * Saves a run in a folder that is not under version control, and returns the report's line about it. It never throws,
+ * because its error would replace the report.
+ */
+function offerReplay(fileName: string, recording: string): string {
+  try {
+    const path = join(makeReplayFolder(), fileName);
+    writeFileSync(path, `${recording}\n`);
+    return `Replay the run:        npx oxide-kv replay ${path}`;
+  } catch (error) {
+    return `The run could not be saved for a replay: ${getErrorMessage(error)}`;
+  }
 }
 
 function makeReplayFolder(): string {
