@@ -397,7 +397,7 @@ export class TwoPhaseCommit {
     if (outcome === 'committed' || outcome === 'aborted') return outcome === 'committed';
     const message =
       'The transaction may or may not have happened: the shard that stores its commit decision is not responding';
-    throw new OxideError('unknown', message);
+    throw new OxideError('unknown', message, settledRead.status === 'rejected' ? { cause: settledRead.reason } : {});
   }
 
   /**

@@ -7,18 +7,25 @@ export interface SimulateOptions {
    * time remains. A fault point is a place where a process waits.
    *
    * The first runs have no faults. Each of the following runs pauses a process, kills it or drops its response at one fault
-   * point. The remaining runs have several random faults, which are generated from the run's seed.
+   * point. Then come runs with one failed write, and runs with one long pause. The remaining runs have several random
+   * faults, which are generated from the run's seed.
    */
   readonly seeds?: number;
   /**
    * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been tried shortly
    * before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is 5000, as in test runners.
+   * If only failed writes and long pauses are left, it passes with a warning.
    */
   readonly timeoutMs?: number;
   /** The number of nodes in the store, from 1 to 9. The default is 3. */
   readonly nodes?: number;
   /** Whether to inject faults. The default is true. */
   readonly faults?: boolean;
+  /**
+   * Whether each write of a process fails in two runs: with the code `unavailable` and no effect, and with `unknown`
+   * although the store has executed it. A run that merely ends with that error passes. The default is true.
+   */
+  readonly writeFailures?: boolean;
   /**
    * How many virtual milliseconds the test body may wait without progress before the run fails. The default is 600,000 (ten
    * minutes).

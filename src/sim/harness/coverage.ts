@@ -1,5 +1,6 @@
 /** Builds the messages that report what a simulation did not cover. */
-import { OxideError } from '../../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { RESUME_MARGIN_MS, type SingleFault } from './faults.ts';
 
 /** How far a simulation got before its time ran out. */
 interface Progress {
@@ -28,11 +29,7 @@ export function createIncompleteError({
   isLoading,
   traceLines,
 }: Progress): OxideError {
-  const factor =
-    pointCount === undefined
-      ? FALLBACK_FACTOR
-      : (SAFETY_FACTOR * (pointCount + INITIAL_RUNS)) / (triedPointCount + INITIAL_RUNS);
-  const seconds = 5 * Math.ceil((factor * elapsedMs) / 5000);
+  const seconds = estimateSeconds(elapsedMs, triedPointCount, pointCount);
   const elapsedText = `${elapsedMs / 1000} s`;
   const advice = `How far a simulation gets depends on the machine. This one stopped after ${elapsedText}, before a test runner would time out.
 With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up to ${seconds} s. Raise the test runner's timeout to match.`;
@@ -44,6 +41,50 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up 
         : `A run did not finish in time: the test body was still waiting after ${elapsedText}. Is it waiting for a server that never returns? If not, give the test ${seconds} s.`;
   const traceText = pointCount === undefined && traceLines.length > 0 ? `So far:\n\n${traceLines.join('\n')}\n\n` : '';
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
+}
+
+/** Returns the warning for a simulation whose time ran out among the failed writes and long pauses. */
+export function describeUntriedFaults(elapsedMs: number, triedCount: number, plannedCount: number): string {
+  const seconds = estimateSeconds(elapsedMs, triedCount, plannedCount);
+  return `The simulation passed, but its time ran out before ${plannedCount - triedCount} of its failed writes and long pauses were tried. Use simulate({ timeoutMs: ${seconds}_000 }, …), and raise the test runner's timeout to match`;
+}
+
+/** Returns the warning for an error of the test during a long pause, which no shorter pause could confirm or refute. */
+export function describeEarlyCheck(error: unknown): string {
+  return `The simulation passed, but a check that failed while a process was still paused was not counted. Call "await settle()" and let the processes finish before the test checks their work. The error was: ${getErrorMessage(error)}`;
+}
+
+/** Estimates the timeout that is enough for all planned faults. */
+function estimateSeconds(elapsedMs: number, triedCount: number, plannedCount: number | undefined): number {
+  const factor =
+    plannedCount === undefined
+      ? FALLBACK_FACTOR
+      : (SAFETY_FACTOR * (plannedCount + INITIAL_RUNS)) / (triedCount + INITIAL_RUNS);
+  return 5 * Math.ceil((factor * elapsedMs) / 5000);
+}
+
+/** Finds the places in the code at which the test was too short for any process to be paused until its lock expired. */
+export class LockCoverage {
+  readonly #missingMsByPlace: Map<string, number> = new Map();
+
+  /** @param unfinishedFaultMs see `RunResult` */
+  record(fault: SingleFault, unfinishedFaultMs: number | undefined): void {
+    const { faultKind, place, durationMs, fallbackDurationsMs } = fault;
+    const isPauseOfHolder = faultKind === 'freeze' && fallbackDurationsMs.length > 0;
+    if (!isPauseOfHolder) return;
+
+    const key = `${place} ${durationMs}`;
+    const missingMs = unfinishedFaultMs === undefined ? 0 : durationMs - unfinishedFaultMs + RESUME_MARGIN_MS;
+    this.#missingMsByPlace.set(key, Math.min(missingMs, this.#missingMsByPlace.get(key) ?? Infinity));
+  }
+
+  warnIfTestIsTooShort(): void {
+    const seconds = Math.ceil(Math.max(0, ...this.#missingMsByPlace.values()) / 1000);
+    if (seconds === 0) return;
+    process.emitWarning(
+      `The simulation passed, but the test ended before the lock of a paused process could expire and be taken over. Let the test run ${seconds} s longer in virtual time, before any settle(), or use a shorter ttlMs`,
+    );
+  }
 }
 
 export function warnOfMissedCode(observation: string): void {

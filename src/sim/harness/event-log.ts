@@ -148,6 +148,19 @@ function isLockQueueStep(step: Operation | Query | undefined): boolean {
   return step.compares[0]?.range.start.startsWith(LOCK_QUEUE_PREFIX) ?? isLockQueueStep(step.success[0]);
 }
 
+/** Returns whether the program would see the failure of a write. `lock()` handles the failures of its own writes. */
+export function isProgramWrite(request: Request): boolean {
+  const operation = decodeWriteOperation(request)?.operation;
+  if (operation === undefined || formatRequest(request) === '') return false;
+  if (operation.kind !== 'txn') return operation.kind === 'put' || operation.kind === 'deleteRange';
+
+  const [firstCompare] = operation.compares;
+  const [firstStep] = operation.success;
+  if (firstCompare?.kind !== 'createRevision') return true;
+  if (firstStep?.kind === 'put') return firstStep.key !== firstCompare.range.start;
+  return firstStep?.kind !== 'deleteRange' || firstStep.range.start !== firstCompare.range.start;
+}
+
 function formatQuery(query: Query): string {
   switch (query.kind) {
     case 'get':

@@ -16,6 +16,9 @@ interface RerunContext {
   readonly hasSingleFault: boolean;
 }
 
+const WRITE_FAILURE_HINT = `The simulation made a write fail, as an outage of the store would.
+If the test may assume that every write succeeds, use simulate({ writeFailures: false }, …).`;
+
 /** Returns the error of a failed run, extended with the events that led to it. */
 export async function explainFailure(
   seed: number,
@@ -36,13 +39,14 @@ export async function explainFailure(
   const faultsText = count === 0 ? 'without faults' : `with ${count}${totalText} fault${total === 1 ? '' : 's'}`;
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
+  const writeFailureText = minimalRun.hasFailedWrite ? `${WRITE_FAILURE_HINT}\n\n` : '';
   return appendToError(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${faultsText}:
 
 ${failureTrace.lines.join('\n')}
 
-${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
+${writeFailureText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
 ${offerReplay(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
 `,
   );

@@ -104,7 +104,8 @@ export function getStoreOrder(request: Request, reply: Reply): number | undefine
   return reply.kind === 'done' && hasWritten(reply.result) ? result.revision : result.revision + 0.5;
 }
 
-function hasWritten(result: OperationResult | TxnStepResult): boolean {
+/** Returns whether an operation has changed a key. */
+export function hasWritten(result: OperationResult | TxnStepResult): boolean {
   if (result.kind === 'txn') return result.responses.some(hasWritten);
   return result.kind === 'put' ? result.isConditionUnmet !== true : result.kind === 'deleteRange' && result.deleted > 0;
 }

@@ -4,16 +4,21 @@
  * new pair of consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
  */
 import type { Request } from '../../net/protocol.ts';
-import { TIMER_LABEL, formatRequest } from './event-log.ts';
+import { TIMER_LABEL, formatRequest, isProgramWrite } from './event-log.ts';
 import { IdNormalizer } from './ids.ts';
 import { captureStack } from './real-resources.ts';
 
 interface Step {
   readonly number: number;
+  readonly atMs: number;
   /** Describes the request that caused the step, or is `TIMER_LABEL`. */
   readonly label: string;
   readonly place: string;
   sendsRequest: boolean;
+}
+
+function createLabel(request: Request): string {
+  return new IdNormalizer().normalize(formatRequest(request)).replaceAll(/\d+/g, '#');
 }
 
 export class FaultPoints {
@@ -21,6 +26,12 @@ export class FaultPoints {
   readonly ttlsByStep: Map<Step, readonly number[]> = new Map();
   /** The longest time after which a timer caused the same request again, such as the period of a cron job. */
   periodMs = 0;
+  /** The number of the first write of each kind, by its place in the code, its request and whether it changed a key. */
+  readonly writeNumbers: Map<string, number> = new Map();
+  /** The place in the code that last called a client. */
+  lastRequestPlace = '';
+  /** The time at which the program last changed a key, if it did. */
+  lastChangeMs: number | undefined;
   readonly #lastSeenMs: Map<string, number> = new Map();
   readonly #run: { nowMs(): number; listTtls(): readonly number[] };
   #step: Step | undefined;
@@ -31,10 +42,20 @@ export class FaultPoints {
 
   /** @param cause the request that has completed, or the place in the code that set the timer or passed the callback */
   recordStep(number: number, cause: Request | string): void {
-    const text = typeof cause === 'string' ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(cause));
-    const [previousLabel, label] = [this.#step?.label, text.replaceAll(/\d+/g, '#')];
-    this.#step = { number, label, place: typeof cause === 'string' ? cause : label, sendsRequest: false };
+    const previousLabel = this.#step?.label;
+    const label = typeof cause === 'string' ? TIMER_LABEL : createLabel(cause);
+    const place = typeof cause === 'string' ? cause : label;
+    this.#step = { number, atMs: this.#run.nowMs(), label, place, sendsRequest: false };
     for (const key of [`${previousLabel} → ${label}`, this.#step.place]) this.#visit(this.#step, key);
+  }
+
+  /** Records a write that the store has executed. */
+  recordWrite(number: number, request: Request, place: string, hasChangedKey: boolean): void {
+    if (!isProgramWrite(request)) return;
+    if (hasChangedKey) this.lastChangeMs = this.#run.nowMs();
+
+    const key = `${place} ${createLabel(request)} ${hasChangedKey}`;
+    if (!this.writeNumbers.has(key)) this.writeNumbers.set(key, number);
   }
 
   /** Records that the running code sets a timer, or calls a service or a client. Returns the place of that code. */
@@ -43,6 +64,7 @@ export class FaultPoints {
     // frames of Node.js, and those below `SimProcess`, are ignored because they depend on how the event loop reached the code.
     const [frames = ''] = captureStack(false).split('#runAndReportErrors');
     const place = [...new Set(frames.match(/(?<=[( ])(?!node:)[^( ]+:\d+:\d+/g))].join(' ');
+    if (isRequest) this.lastRequestPlace = place;
     if (this.#step === undefined) return place;
     this.#step.sendsRequest ||= isRequest;
     const gapMs = this.#visit(this.#step, `${this.#step.place} → ${place}`);

@@ -7,11 +7,13 @@
  * one node has a fault at a time, so that correct code can always make progress.
  */
 import { Random } from '../../lib/random.ts';
+import type { Request } from '../../net/protocol.ts';
 import type { LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
-import { TIMER_LABEL } from './event-log.ts';
+import { TIMER_LABEL, formatRequest } from './event-log.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
+import { WRITE_FAILURE_CODES, type WriteFailureCode } from './write-failures.ts';
 
 /**
  * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one that ends it.
@@ -32,6 +34,8 @@ export interface SingleFault {
   readonly processName: string;
   /** The number of the step, counted from 1 across the restarts of the process. */
   readonly step: number;
+  /** Identifies the step's place in the code. Processes that run the same code have the same places. */
+  readonly place: string;
   readonly faultKind: FaultKind;
   readonly durationMs: number;
   /** If true, the code of the step still runs, but the fault begins before its requests have left the process. */
@@ -43,6 +47,21 @@ export interface SingleFault {
   readonly fallbackDurationsMs: readonly number[];
 }
 
+interface WriteFailure {
+  readonly kind: 'writeFailure';
+  readonly processName: string;
+  /** The number of the write, counted from 1 across the restarts of the process. */
+  readonly writeNumber: number;
+  readonly code: WriteFailureCode;
+}
+
+/** A pause that is meant to outlast the program's own deadlines, which the simulation does not know. */
+export interface LongPause extends Pick<SingleFault, 'processName' | 'step' | 'place'> {
+  readonly kind: 'longPause';
+  /** How long the process went on working after this step in the run without faults. */
+  readonly remainingWorkMs: number;
+}
+
 /**
  * A run has no faults, one fault, or random faults generated from its seed. If `faultNames` is set, only the random faults with
  * those names are injected.
@@ -50,6 +69,8 @@ export interface SingleFault {
 export type FaultPlan =
   | { readonly kind: 'none' }
   | { readonly kind: 'single'; readonly singleFault: SingleFault }
+  | WriteFailure
+  | LongPause
   | { readonly kind: 'random'; readonly seed: number; readonly faultNames: ReadonlySet<string> | undefined };
 
 /**
@@ -66,6 +87,16 @@ const NODE_FAULT_GAP_MS = 4000;
 const NODE_FAULT_MS_MAX = 4000;
 /** The minimum time between two node faults, which lets the node catch up. */
 const NODE_RECOVERY_MS = 1000;
+
+/**
+ * A long pause outlasts a deadline of a minute. While other processes wait for timers, it doubles until it outlasts
+ * one of an hour. Their steps cost real time, so it stops doubling once they have taken a number of them.
+ */
+const LONG_PAUSE_MS_MIN = 80_000;
+const LONG_PAUSE_MS_MAX = 64 * LONG_PAUSE_MS_MIN;
+const LONG_PAUSE_STEPS_MAX = 500;
+/** The time that a process gets between the end of a pause and the end of the test, to act on its outdated state. */
+export const RESUME_MARGIN_MS = 1000;
 
 /** The next fault of a process. It is planned again if the process restarts. */
 interface PlannedFault {
@@ -89,11 +120,22 @@ export class FaultInjector {
   readonly #kinds: readonly FaultKind[];
   readonly #plannedFaults: Map<SupervisedProcess, PlannedFault> = new Map();
   readonly #endCallbacks: Set<() => void> = new Set();
+  readonly #processes: readonly SupervisedProcess[];
   #hasEnded = false;
+  #lastFaultStartMs = 0;
+  #stepsSinceLastFault = 0;
+  #endedEarlyAfterMs: number | undefined;
   /** The total duration of the injected faults. The test may wait this much longer before it counts as hanging. */
   totalDurationMs = 0;
 
-  constructor(plan: FaultPlan, firstCluster: HarnessCluster, locks: LockTracker, log: (text: string) => void) {
+  constructor(
+    plan: FaultPlan,
+    firstCluster: HarnessCluster,
+    processes: readonly SupervisedProcess[],
+    locks: LockTracker,
+    log: (text: string) => void,
+  ) {
+    this.#processes = processes;
     this.#plan = plan;
     this.#firstCluster = firstCluster;
     this.#locks = locks;
@@ -107,8 +149,16 @@ export class FaultInjector {
   /** Called before each step of a process. */
   beforeStep(supervised: SupervisedProcess): void {
     const plan = this.#plan;
-    if (this.#hasEnded || plan.kind === 'none') return;
+    if (this.#hasEnded || plan.kind === 'none' || plan.kind === 'writeFailure') return;
     const { name, bootId, process } = supervised;
+    this.#stepsSinceLastFault += 1;
+
+    if (plan.kind === 'longPause') {
+      const isDue = name === plan.processName && process.stepCount === plan.step;
+      if (isDue) this.#inject(supervised, 'freeze', LONG_PAUSE_MS_MIN, `${name}.${plan.step}`);
+      return;
+    }
+
     if (plan.kind === 'single') {
       const { processName, step, faultKind, durationMs, isLate = false } = plan.singleFault;
       if (name !== processName || process.stepCount !== step) return;
@@ -117,6 +167,7 @@ export class FaultInjector {
       process.isolate();
       return this.#firstCluster.setExternalTimer(0, inject);
     }
+
     let plannedFault = this.#plannedFaults.get(supervised);
     if (plannedFault?.bootId !== bootId) plannedFault = this.#planNext(supervised, 1);
     if (process.stepCount < plannedFault.atStep) return;
@@ -130,6 +181,23 @@ export class FaultInjector {
       this.#inject(supervised, fault, durationMs, `${name}${bootId}.${faultNumber}`);
   }
 
+  /** Called before each write of a process. Returns the code with which the write must fail, if any. */
+  beforeWrite({ name, process }: SupervisedProcess, request: Request): WriteFailureCode | undefined {
+    const plan = this.#plan;
+    if (this.#hasEnded || plan.kind !== 'writeFailure') return undefined;
+    if (name !== plan.processName || process.writeCount !== plan.writeNumber) return undefined;
+
+    this.injectedFaults.set(`${name}.write${plan.writeNumber}`, name);
+    const effect = plan.code === 'unknown' ? 'although the store executes it' : 'and has no effect';
+    this.#log(`a write of ${name} fails with "${plan.code}" ${effect}: ${formatRequest(request)}`);
+    return plan.code;
+  }
+
+  /** How long the last fault has lasted, if it is still active or was cut short by {@link end}. */
+  get unfinishedFaultMs(): number | undefined {
+    return this.isActive ? this.#firstCluster.time.nowMs() - this.#lastFaultStartMs : this.#endedEarlyAfterMs;
+  }
+
   /** Whether some fault is still active. */
   get isActive(): boolean {
     return this.#endCallbacks.size > 0;
@@ -138,6 +206,7 @@ export class FaultInjector {
   /** Ends all faults, and injects no more. */
   end(): void {
     this.#hasEnded = true;
+    this.#endedEarlyAfterMs = this.unfinishedFaultMs;
     for (const end of this.#endCallbacks) end();
   }
 
@@ -181,12 +250,32 @@ export class FaultInjector {
     const { text, endMethod } = FAULTS[fault];
     this.totalDurationMs += durationMs;
     this.#log(`${target.name} ${text} for ${Math.round(durationMs)} ms`);
+    this.#lastFaultStartMs = this.#firstCluster.time.nowMs();
+    this.#stepsSinceLastFault = 0;
     target[fault]();
+
     const endFault = (): void => {
       if (this.#endCallbacks.delete(endFault)) target[endMethod]();
     };
     this.#endCallbacks.add(endFault);
-    this.#firstCluster.setExternalTimer(Math.round(durationMs), endFault);
+    this.#scheduleEnd(target, Math.round(durationMs), endFault);
+  }
+
+  #scheduleEnd(target: FaultTarget, delayMs: number, endFault: () => void): void {
+    this.#firstCluster.setExternalTimer(delayMs, () => {
+      if (!this.#shouldDoublePause) return endFault();
+
+      const extraMs = this.totalDurationMs;
+      this.totalDurationMs += extraMs;
+      this.#log(`${target.name} stays paused for another ${extraMs} ms`);
+      this.#scheduleEnd(target, extraMs, endFault);
+    });
+  }
+
+  get #shouldDoublePause(): boolean {
+    if (this.#hasEnded || this.#plan.kind !== 'longPause') return false;
+    if (this.totalDurationMs >= LONG_PAUSE_MS_MAX || this.#stepsSinceLastFault >= LONG_PAUSE_STEPS_MAX) return false;
+    return this.#processes.some(({ process }) => !process.isStopped && process.timerCount > 0);
   }
 }
 
@@ -201,10 +290,10 @@ export function listSingleFaults(processes: readonly SupervisedProcess[]): reado
   const periodMs = Math.ceil(Math.max(...processes.map(({ process }) => process.faultPoints?.periodMs ?? 0)));
   const faults: SingleFault[] = [];
   for (const { name: processName, restarts, process } of processes)
-    for (const [{ number: step, label, sendsRequest }, ttlsMs] of process.faultPoints?.ttlsByStep ?? []) {
+    for (const [{ number: step, label, place, sendsRequest }, ttlsMs] of process.faultPoints?.ttlsByStep ?? []) {
       const [durationMs = 0, ...fallbackDurationsMs] = [...ttlsMs, 0].map((ttlMs) => ttlMs + LOCK_EXPIRY_MARGIN_MS);
       const add = (faultKind: FaultKind, changes?: Partial<SingleFault>): void =>
-        void faults.push({ processName, step, faultKind, durationMs, fallbackDurationsMs, ...changes });
+        void faults.push({ processName, step, place, faultKind, durationMs, fallbackDurationsMs, ...changes });
       add('freeze');
       // A process that looks for work only rarely needs that much longer to take over an expired lock.
       if (ttlsMs.length > 0 && periodMs > LOCK_EXPIRY_MARGIN_MS)
@@ -217,4 +306,48 @@ export function listSingleFaults(processes: readonly SupervisedProcess[]): reado
         add('isolate', { durationMs: Math.min(FAULTS.isolate.durationMsMax, durationMs), fallbackDurationsMs: [] });
     }
   return FAULT_KINDS.flatMap((kind) => faults.filter(({ faultKind }) => faultKind === kind));
+}
+
+/** Lists both failures for each write of a run without faults. */
+export function listWriteFailures(processes: readonly SupervisedProcess[]): readonly WriteFailure[] {
+  const failures: WriteFailure[] = [];
+  for (const { name: processName, process } of processes) {
+    for (const writeNumber of process.faultPoints?.writeNumbers.values() ?? []) {
+      for (const code of WRITE_FAILURE_CODES) failures.push({ kind: 'writeFailure', processName, writeNumber, code });
+    }
+  }
+  return failures;
+}
+
+/** Lists a long pause for each fault point of a run without faults. */
+export function listLongPauses(processes: readonly SupervisedProcess[]): readonly LongPause[] {
+  const pauses: LongPause[] = [];
+  for (const { name: processName, isDone, process } of processes) {
+    const { faultPoints, lastStepMs, timerCount } = process;
+    // A server never ends, but after its last change it only looks for more work.
+    const isServer = !isDone || timerCount > 0;
+    const workEndMs = isServer ? (faultPoints?.lastChangeMs ?? lastStepMs) : lastStepMs;
+
+    // The client's internal requests have no label. They do not resume the program, so one of them stands for all.
+    const steps = [...(faultPoints?.ttlsByStep.keys() ?? [])];
+    const firstInternalStep = steps.find(({ label }) => label === '');
+    for (const { number: step, label, place, atMs } of steps) {
+      if (label === '' && step !== firstInternalStep?.number) continue;
+      pauses.push({ kind: 'longPause', processName, step, place, remainingWorkMs: Math.max(0, workEndMs - atMs) });
+    }
+  }
+  return pauses;
+}
+
+/**
+ * Fits a long pause into a test that ends `availableMs` after the pause began. Returns undefined if the result would be
+ * no longer than the pause that every fault point gets anyway.
+ *
+ * @param needsWork whether the test failed without the work of the paused process, which must then get time to finish
+ */
+export function shrinkLongPause(pause: LongPause, availableMs: number, needsWork: boolean): SingleFault | undefined {
+  const { processName, step, place, remainingWorkMs } = pause;
+  const durationMs = Math.floor(availableMs - RESUME_MARGIN_MS - (needsWork ? remainingWorkMs : 0));
+  if (durationMs <= LOCK_EXPIRY_MARGIN_MS) return undefined;
+  return { processName, step, place, faultKind: 'freeze', durationMs, fallbackDurationsMs: [] };
 }

@@ -10,6 +10,7 @@ import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
+import type { WriteFailureCode } from './write-failures.ts';
 
 /** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
@@ -33,6 +34,8 @@ export interface ProcessObserver {
    * a response.
    */
   beforeStep(): void;
+  /** Called before a write is sent. Returns the code with which it must fail, if any. */
+  beforeWrite(request: Request): WriteFailureCode | undefined;
   onEvent(event: ProcessEvent): void;
   /** Called when the process has an uncaught error. */
   onError(error: unknown): void;
@@ -69,6 +72,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   isLoading = false;
   /** The number of times that the user's code has resumed after a timer or a response, including in earlier starts. */
   stepCount = 0;
+  /** The number of writes that the process's clients have sent, including in earlier starts. */
+  writeCount = 0;
   /** Records the fault points of all starts. It is set only for a spawned process in a run without faults. */
   faultPoints: FaultPoints | undefined;
   lastStepMs = 0;
@@ -138,6 +143,12 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** Begins a step for a callback that another process calls. A fault at that step may stop the process. */
   beginStep(place: string): void {
     this.#resume(() => this.#recordStep(place), { isStep: true, isTimer: true });
+  }
+
+  /** Counts a write, and returns the code with which it must fail, if any. */
+  beginWrite(request: Request): WriteFailureCode | undefined {
+    this.writeCount += 1;
+    return this.#observer.beforeWrite(request);
   }
 
   setTimer(ms: number, run: () => void, isRepeating: boolean, place = this.faultPoints?.recordCall()): () => void {

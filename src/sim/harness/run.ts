@@ -13,6 +13,7 @@ import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { HarnessCluster } from './harness-cluster.ts';
 import { type FailureTrace, getStoreOrder } from './failure-trace.ts';
+import { isInjectedError } from './write-failures.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
 
@@ -40,6 +41,8 @@ interface RunOptions {
 export interface RunResult {
   readonly hasFailed: boolean;
   readonly error: unknown;
+  /** Whether the error was thrown by the test itself, and not by one of its processes. */
+  readonly isErrorOfTest?: boolean;
   readonly atMs: number;
   /** Identical runs have logs with the same hash. */
   readonly log: EventLog;
@@ -48,6 +51,10 @@ export interface RunResult {
   readonly injectedFaults: ReadonlyMap<string, string>;
   /** Whether the run ended while a fault was still active. */
   readonly hasActiveFault: boolean;
+  /** How long the last fault had lasted when the end of the run, or `settle()`, cut it short. */
+  readonly unfinishedFaultMs: number | undefined;
+  /** Whether the failure of a write was injected. */
+  readonly hasFailedWrite: boolean;
   /**
    * Whether the test or a process could see how many nodes the store has, so that it might behave differently with fewer nodes.
    */
@@ -85,15 +92,22 @@ class Run {
   readonly #locks: LockTracker = new LockTracker();
   readonly #testProcess: SimProcess;
   readonly #supervisedProcesses: SupervisedProcess[] = [];
-  #outcome: Pick<RunResult, 'hasFailed' | 'error'> | undefined;
+  #outcome: Pick<RunResult, 'hasFailed' | 'error' | 'isErrorOfTest'> | undefined;
 
   constructor(runOptions: RunOptions) {
     this.#options = runOptions;
     this.#firstCluster = new HarnessCluster(runOptions.seed, runOptions.nodes);
     const logFault = (text: string): void => this.#recordEvent('fault', { kind: 'text', text });
-    this.#faults = new FaultInjector(runOptions.faults, this.#firstCluster, this.#locks, logFault);
+    this.#faults = new FaultInjector(
+      runOptions.faults,
+      this.#firstCluster,
+      this.#supervisedProcesses,
+      this.#locks,
+      logFault,
+    );
     this.#testProcess = this.#createProcess('test', 1, {
       beforeStep: () => undefined,
+      beforeWrite: () => undefined,
       onExit: () => this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
     });
   }
@@ -128,6 +142,8 @@ class Run {
       failureTrace: this.#options.failureTrace,
       injectedFaults: this.#faults.injectedFaults,
       hasActiveFault: this.#faults.isActive,
+      unfinishedFaultMs: this.#faults.unfinishedFaultMs,
+      hasFailedWrite: this.#options.faults.kind === 'writeFailure' && this.#faults.injectedFaults.size > 0,
       mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
       processes: this.#supervisedProcesses,
       abandonedProcessNames: this.#findAbandonedProcesses(),
@@ -188,11 +204,16 @@ class Run {
     return this.#processes.every(({ isDead, timerCount }) => isDead || timerCount === 0);
   }
 
-  #fail(error: unknown): void {
-    this.#outcome ??= { hasFailed: true, error };
+  #fail(error: unknown, isErrorOfTest = false): void {
+    // A program that only passes an injected error on has drawn no wrong conclusion from it.
+    this.#outcome ??= { hasFailed: !isInjectedError(error), error, isErrorOfTest };
   }
 
-  #createProcess(name: string, bootId: number, callbacks: Pick<ProcessObserver, 'beforeStep' | 'onExit'>): SimProcess {
+  #createProcess(
+    name: string,
+    bootId: number,
+    callbacks: Pick<ProcessObserver, 'beforeStep' | 'beforeWrite' | 'onExit'>,
+  ): SimProcess {
     const observer: ProcessObserver = {
       ...callbacks,
       onResponse: (request, reply) => {
@@ -205,7 +226,7 @@ class Run {
       onError: (error) => {
         const text = `ends with an error: ${getErrorMessage(error)}`;
         if (name !== 'test') this.#recordEvent(name, { kind: 'text', text });
-        this.#fail(error);
+        this.#fail(error, name === 'test');
       },
     };
     const process: SimProcess = new SimProcess(name, bootId, this.#firstCluster, observer, this.#options.mask);
@@ -267,6 +288,7 @@ class Run {
       createProcess: (bootId) =>
         this.#createProcess(name, bootId, {
           beforeStep: () => this.#faults.beforeStep(supervised),
+          beforeWrite: (request) => this.#faults.beforeWrite(supervised, request),
           onExit: (code) => {
             this.#recordEvent(name, { kind: 'text', text: `exits with code ${code}` });
             if (code === 0 || restarts) supervised.handleExit();

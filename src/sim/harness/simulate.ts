@@ -9,7 +9,15 @@ import { expectAbortSignal, expectBoolean, isObject, expectNatural, expectNumber
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
 import { describeChangingValues, explainFailure, formatResourceList, describeNondeterminism } from './explain.ts';
-import { type FaultPlan, type SingleFault, hasNodeFaults, listSingleFaults } from './faults.ts';
+import {
+  type FaultPlan,
+  type SingleFault,
+  hasNodeFaults,
+  listLongPauses,
+  listSingleFaults,
+  listWriteFailures,
+  shrinkLongPause,
+} from './faults.ts';
 import { CURRENT_ENV, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
 import { EMITTER_FAKES } from './service.ts';
@@ -17,13 +25,21 @@ import { RealResources } from './real-resources.ts';
 import { type TestBody, DEFAULT_NODE_COUNT, NODE_COUNT_WITHOUT_NODE_FAULTS, type RunResult, runOnce } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
-import { describeAbandonedProcesses, warnOfMissedCode, createIncompleteError } from './coverage.ts';
+import {
+  LockCoverage,
+  describeAbandonedProcesses,
+  describeEarlyCheck,
+  describeUntriedFaults,
+  warnOfMissedCode,
+  createIncompleteError,
+} from './coverage.ts';
 
 const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   seeds: expectNatural(1),
   timeoutMs: expectNumber(1, 86_400_000),
   nodes: expectNatural(1, 9),
   faults: expectBoolean,
+  writeFailures: expectBoolean,
   hangTimeoutMs: expectNumber(1, 86_400_000),
   signal: expectAbortSignal,
 };
@@ -42,6 +58,8 @@ const OUT_OF_TIME = new Error('The time is up');
 export const DEFAULT_HANG_TIMEOUT_MS = 600_000;
 /** How many more times seed 1 is run if its first two runs differ. The search needs two identical runs in a row. */
 const BASELINE_RETRIES_MAX = 2;
+/** The seeds before this one have no faults. */
+const FIRST_FAULT_SEED = 3;
 
 /**
  * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED` is set in
@@ -90,6 +108,20 @@ function parseSeedRange(text: string | undefined): readonly [number, number] | u
   throw new OxideError('bad_request', `OXIDE_SEED is "${text}", expected a positive integer`);
 }
 
+/**
+ * Returns a shorter version of a fault that the test did not outlast, if there is one. Otherwise the process would never
+ * resume, and the code that it runs after the fault would not be tested.
+ */
+function shortenFault(plan: FaultPlan, result: RunResult): SingleFault | undefined {
+  const { unfinishedFaultMs, hasActiveFault, hasFailed } = result;
+  if (unfinishedFaultMs === undefined) return undefined;
+  if (plan.kind === 'longPause') return shrinkLongPause(plan, unfinishedFaultMs, hasFailed);
+  if (plan.kind !== 'single' || !hasActiveFault) return undefined;
+
+  const [durationMs, ...fallbackDurationsMs] = plan.singleFault.fallbackDurationsMs;
+  return durationMs === undefined ? undefined : { ...plan.singleFault, durationMs, fallbackDurationsMs };
+}
+
 type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
 
 /** Searches for a seed that fails. */
@@ -103,11 +135,12 @@ class SeedSearch {
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
   #faultFreeRun: RunResult | undefined;
-  /**
-   * The single fault of each seed, indexed by seed - 2. Seeds 1 and 2 have no fault, so the first element is undefined. The list
-   * is empty until a run without faults has passed.
-   */
-  #plannedFaults: (SingleFault | undefined)[] = [];
+  /** The fault of each seed from `FIRST_FAULT_SEED` on. The list is empty until a run without faults has passed. */
+  #plannedFaults: FaultPlan[] = [];
+  /** How many of the planned faults a pass must have tried. If time runs out among the later ones, it only warns. */
+  #requiredFaultCount = 0;
+  readonly #lockCoverage: LockCoverage = new LockCoverage();
+  #earlyCheckWarning: string | undefined;
   /** The number of nodes in runs that inject no faults into nodes. */
   #nodeCount = NODE_COUNT_WITHOUT_NODE_FAULTS;
   #runCount = 0;
@@ -127,8 +160,8 @@ class SeedSearch {
   }
 
   /**
-   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all single faults are
-   * tried.
+   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all required faults
+   * are tried.
    */
   async runUntilTimeout(timeoutMs: number): Promise<SimulationReport> {
     const startMs = performance.now();
@@ -141,16 +174,21 @@ class SeedSearch {
       if (error !== OUT_OF_TIME) throw error;
       if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
       const triedPointCount = Math.max(0, this.#runCount - 2);
-      const pointCount = this.#faultFreeRun && this.#plannedFaults.length - 1;
+      const pointCount = this.#faultFreeRun && this.#plannedFaults.length;
+      const elapsedMs = DEADLINE_FRACTION * timeoutMs;
       const isLoading = this.#resources?.moduleLoadDetector.isLoading === true;
-      if (pointCount === undefined || triedPointCount < pointCount)
+      if (pointCount === undefined || triedPointCount < this.#requiredFaultCount) {
         throw createIncompleteError({
-          elapsedMs: DEADLINE_FRACTION * timeoutMs,
+          elapsedMs,
           triedPointCount,
           pointCount,
           isLoading,
           traceLines: this.#failureTrace.lines,
         });
+      }
+      if (triedPointCount < pointCount) {
+        process.emitWarning(describeUntriedFaults(elapsedMs, triedPointCount, pointCount));
+      }
     }
     return this.#finish(true);
   }
@@ -171,7 +209,7 @@ class SeedSearch {
    * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault points. The search
    * then continues with `nextSeed`.
    */
-  async #runSeeds(shouldRun: (seed: number) => boolean, nextSeed = 3): Promise<void> {
+  async #runSeeds(shouldRun: (seed: number) => boolean, nextSeed = FIRST_FAULT_SEED): Promise<void> {
     for (let seed = 1; shouldRun(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, nextSeed)) {
       const result = await (seed === 1 ? this.#runBaseline() : this.#trySeed(seed));
       this.#countRun(result);
@@ -193,6 +231,8 @@ class SeedSearch {
     for (const { name, process } of hasSeedsWithFaults && this.#options.faults !== false ? processes : [])
       if (faults[name] === 0 && !abandonedProcessNames.includes(name)) warnOfMissedCode(`${name} met no fault`);
       else if (process.isClientUsedByTest) warnOfMissedCode(`the test itself used the client of ${name}`);
+    if (hasSeedsWithFaults) this.#lockCoverage.warnIfTestIsTooShort();
+    if (this.#earlyCheckWarning !== undefined) process.emitWarning(this.#earlyCheckWarning);
     return { runs: this.#runCount, faults, virtualMs: this.#virtualMs, hash: this.#hash.toHex() };
   }
 
@@ -233,7 +273,12 @@ class SeedSearch {
     this.#faultFreeRun = result;
     const { processes, mayDependOnNodeCount } = result;
     if (mayDependOnNodeCount) this.#nodeCount = DEFAULT_NODE_COUNT;
-    this.#plannedFaults = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(processes))];
+    if (this.#options.faults === false) return;
+
+    const singleFaults = listSingleFaults(processes).map((singleFault): FaultPlan => ({ kind: 'single', singleFault }));
+    const writeFailures = this.#options.writeFailures === false ? [] : listWriteFailures(processes);
+    this.#requiredFaultCount = singleFaults.length;
+    this.#plannedFaults = [...singleFaults, ...writeFailures, ...listLongPauses(processes)];
   }
 
   /** Stops tracking real resources once a run has used none. */
@@ -246,7 +291,21 @@ class SeedSearch {
   /** Runs a seed and returns its result if it passes. If it fails, throws the error with an explanation. */
   async #trySeed(seed: number): Promise<RunResult> {
     const result = await this.#runSeed(seed);
-    if (!result.hasFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
+    const plan = this.#getPlannedFault(seed);
+    if (plan?.kind === 'single') this.#lockCoverage.record(plan.singleFault, result.unfinishedFaultMs);
+
+    // A test that checks its results in the middle of a long pause may only miss the work of the paused process.
+    const isCheckedTooEarly = plan?.kind === 'longPause' && result.hasActiveFault && result.isErrorOfTest === true;
+    if (!result.hasFailed || isCheckedTooEarly) {
+      const singleFault = plan && shortenFault(plan, result);
+      if (singleFault === undefined) {
+        if (result.hasFailed) this.#earlyCheckWarning ??= describeEarlyCheck(result.error);
+        return result;
+      }
+      this.#plannedFaults[seed - FIRST_FAULT_SEED] = { kind: 'single', singleFault };
+      return this.#trySeed(seed);
+    }
+
     // Stop the timer, so that the time limit does not interrupt the explanation of a failure.
     clearTimeout(this.#timer);
     if (await this.#usesUntrackedResources(seed)) {
@@ -257,7 +316,7 @@ class SeedSearch {
       rerun: (faultNames, shouldRecordEvents) => this.#runSeed(seed, faultNames, shouldRecordEvents),
       resourceLocations: this.#resources?.locations ?? new Set(),
       // A run with a single fault is known to pass without that fault.
-      hasSingleFault: this.#getSingleFault(seed) !== undefined,
+      hasSingleFault: plan !== undefined,
     });
   }
 
@@ -273,25 +332,13 @@ class SeedSearch {
     return this.#resources !== undefined;
   }
 
-  /**
-   * Shortens a fault that was still active when the test ended, and returns whether it did so. Otherwise the process would never
-   * resume, and the code that it runs after the fault would not be tested.
-   */
-  #tryShortenFault(seed: number, { hasActiveFault }: RunResult): boolean {
-    const singleFault = this.#getSingleFault(seed);
-    const [durationMs, ...fallbackDurationsMs] = singleFault?.fallbackDurationsMs ?? [];
-    if (!hasActiveFault || singleFault === undefined || durationMs === undefined) return false;
-    this.#plannedFaults[seed - 2] = { ...singleFault, durationMs, fallbackDurationsMs };
-    return true;
-  }
-
-  #getSingleFault(seed: number): SingleFault | undefined {
-    return this.#plannedFaults[seed - 2];
+  #getPlannedFault(seed: number): FaultPlan | undefined {
+    return this.#plannedFaults[seed - FIRST_FAULT_SEED];
   }
 
   /** Whether the seed's run has no fault or a planned single fault, as opposed to random faults. */
   #isPlanned(seed: number): boolean {
-    return seed === 1 || seed - 2 < this.#plannedFaults.length;
+    return seed < FIRST_FAULT_SEED + this.#plannedFaults.length;
   }
 
   #runSeed(seed: number, faultNames?: ReadonlySet<string>, shouldRecordEvents = false): Promise<RunResult> {
@@ -321,9 +368,7 @@ class SeedSearch {
   }
 
   #getFaultPlan(seed: number, faultNames: ReadonlySet<string> | undefined): FaultPlan {
-    const singleFault = this.#getSingleFault(seed);
-    if (singleFault !== undefined) return { kind: 'single', singleFault };
-    if (this.#isPlanned(seed)) return { kind: 'none' };
+    if (this.#isPlanned(seed)) return this.#getPlannedFault(seed) ?? { kind: 'none' };
     return { kind: 'random', seed, faultNames: this.#options.faults === false ? new Set() : faultNames };
   }
 }

@@ -4,7 +4,6 @@
  */
 import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
-import { PortTransport } from '../../client/port-transport.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';
@@ -12,6 +11,7 @@ import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
+import { FailingTransport } from './write-failures.ts';
 
 /**
  * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for the calling
@@ -60,7 +60,7 @@ function createProcessClient(
 }
 
 function createClusterClient({ clients }: HarnessCluster, process: SimProcess, options: ConnectOptions): RemoteCluster {
-  const transport = new PortTransport();
+  const transport = new FailingTransport(process);
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(transport, {
     timeoutMs,

@@ -59,8 +59,8 @@ export class SupervisedProcess implements FaultTarget {
   restart(): void {
     this.crash();
     this.bootId += 1;
-    const { stepCount, faultPoints } = this.#process;
-    this.#process = Object.assign(this.#start(), { stepCount, faultPoints });
+    const { stepCount, writeCount, faultPoints } = this.#process;
+    this.#process = Object.assign(this.#start(), { stepCount, writeCount, faultPoints });
   }
 
   freeze(): void {

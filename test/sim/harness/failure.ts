@@ -1,5 +1,6 @@
 /** Helpers that capture the errors and warnings of simulations. */
-import { vi } from 'vitest';
+import { performance } from 'node:perf_hooks';
+import { onTestFinished, vi } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { type SimulateOptions, type Simulation, type SimulationReport, simulate } from '../../../src/simulate.ts';
 
@@ -38,6 +39,20 @@ export async function simulateWithManualTimeout(
   } finally {
     spy.mockRestore();
   }
+}
+
+/** Runs a search whose time for random faults has passed at once, so that only the planned single faults are tried. */
+export function simulatePlannedFaults(
+  options: SimulateOptions,
+  body: (simulation: Simulation) => unknown,
+): Promise<SimulationReport> {
+  const now = performance.now.bind(performance);
+  const spy = vi
+    .spyOn(performance, 'now')
+    .mockImplementation(() => now() + 10_000)
+    .mockImplementationOnce(now);
+  onTestFinished(() => spy.mockRestore());
+  return simulate({ ...options, timeoutMs: 600_000 }, body).finally(() => spy.mockRestore());
 }
 
 /** Returns the warnings that Node.js emits during `run`. */

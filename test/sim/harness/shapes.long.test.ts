@@ -1,10 +1,9 @@
 /** Tests that the planned single faults find a bug whatever the shape of the program is, and that the corrected program passes. */
 import { EventEmitter } from 'node:events';
-import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { type ProcessContext, type Simulation, type SimulationReport, simulate } from '../../../src/simulate.ts';
-import { captureError } from './failure.ts';
+import { expect, test } from 'vitest';
+import type { ProcessContext, Simulation, SimulationReport } from '../../../src/simulate.ts';
+import { captureError, simulatePlannedFaults } from './failure.ts';
 import { Bank, type Pay, payOrders } from './payment-server.ts';
 
 /** Creates the function of a server, and whatever the servers share. */
@@ -97,22 +96,15 @@ interface Program {
   readonly restarts?: boolean;
 }
 
-/** Runs a search whose time for random faults has passed at once, so that only the planned single faults are tried. */
 function trySingleFaults(program: Program, isCorrect: boolean): Promise<SimulationReport> {
   const { shape, names = ['anna', 'ben'], restarts = true } = program;
-  const now = performance.now.bind(performance);
-  const spy = vi
-    .spyOn(performance, 'now')
-    .mockImplementation(() => now() + 10_000)
-    .mockImplementationOnce(now);
-  onTestFinished(() => spy.mockRestore());
-  return simulate({ timeoutMs: 600_000 }, async (simulation) => {
+  return simulatePlannedFaults({}, async (simulation) => {
     const bank = new Bank();
     await simulation.client.set('order/17', 'open');
     const server = shape((order) => bank.pay(order, isCorrect), simulation);
     for (const name of names) simulation.spawn(name, server, { restarts });
     await sleep(shape === cron ? 40_000 : 12_000);
-  }).finally(() => spy.mockRestore());
+  });
 }
 
 const PROGRAMS: readonly (readonly [string, Program])[] = [
