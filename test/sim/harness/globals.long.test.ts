@@ -115,7 +115,7 @@ test('virtual time stops during a real file read, and a warning names the source
     values.push(await client.getText('a'));
   });
   expect(new Set(values)).toEqual(new Set(['timer']));
-  expect(warnings).toMatch(/uses real resources:\n {2}a file at .*globals\.test\.ts:\d+/);
+  expect(warnings).toMatch(/uses real resources:\n {2}a file at .*globals\.long\.test\.ts:\d+/);
 });
 
 test('a real timer and an open port cause warnings, and the simulation waits for them if it has nothing else to run', async () => {
@@ -127,8 +127,8 @@ test('a real timer and an open port cause warnings, and the simulation waits for
     await new Promise((resolve) => realSetTimeout(resolve, 5));
     server.close();
   });
-  expect(warnings).toMatch(/a socket at .*globals\.test\.ts:\d+/);
+  expect(warnings).toMatch(/a socket at .*globals\.long\.test\.ts:\d+/);
   expect(warnings).toMatch(
-    /a real timer from a function that was saved before the simulation began at .*globals\.test\.ts:\d+/,
+    /a real timer from a function that was saved before the simulation began at .*globals\.long\.test\.ts:\d+/,
   );
 });
