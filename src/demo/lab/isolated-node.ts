@@ -60,6 +60,19 @@ export class IsolatedNode {
     return false;
   }
 
+  /** Takes the node's message to `peer`. If there is none yet, it waits for one, but not beyond `untilMs`. */
+  awaitMessage(peer: number, untilMs = Infinity): string | undefined {
+    for (let count = 0; count < SENDS_MAX && !this.#outbox.has(peer); count++) {
+      if (!this.waitForSend(untilMs)) break;
+    }
+    return this.takeMessage(peer);
+  }
+
+  /** Delivers a message from `peer`, and returns the node's reply, which may come from a timer within `limitMs`. */
+  awaitReply(peer: number, json: string, limitMs: number): string | undefined {
+    return this.receive(peer, json) ?? this.awaitMessage(peer, this.nowMs + limitMs);
+  }
+
   /** Lets time pass until the node has started the election of `term`, by default the next. Returns whether it has. */
   awaitCandidacy(term = (this.state?.currentTerm ?? 0) + 1): boolean {
     for (let count = 0; count < SENDS_MAX && this.state !== undefined && this.state.currentTerm < term; count++) {

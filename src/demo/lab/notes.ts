@@ -4,8 +4,11 @@
  * not follow the message flow that an experiment expects, for example because they use pre-vote, the experiment produces no note.
  */
 import { RULES } from './figure2.ts';
-import { IsolatedNode } from './isolated-node.ts';
+import { IsolatedNode, measureTimeouts } from './isolated-node.ts';
 import type { Note, StudentProgram } from './protocol.ts';
+
+/** An election may take several requests, because of pre-vote, or because the candidate's first term is taken. */
+const ELECTION_REQUESTS_MAX = 20;
 
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in term 1. */
 function createVoteRequest(program: StudentProgram, id: number): string | undefined {
@@ -28,23 +31,38 @@ function createCandidate(program: StudentProgram): { node: IsolatedNode; request
   return isCandidate ? { node, requestToN2, requestToN3 } : { node };
 }
 
+/** Lets a new node `id` campaign until `voter`, which is n1, has elected it. Returns its first AppendEntries to n1. */
+function electLeader(program: StudentProgram, id: number, voter: IsolatedNode): string | undefined {
+  const responseTimeMs = (measureTimeouts(program)?.shortestMs ?? 0) / 2;
+  const candidate = new IsolatedNode(program, id);
+  let request = candidate.awaitMessage(1);
+  for (let count = 0; count < ELECTION_REQUESTS_MAX && request !== undefined; count++) {
+    if (candidate.state?.role === 'leader') return request;
+    const response = voter.awaitReply(id, request, responseTimeMs);
+    request = candidate.receive(1, response) ?? candidate.awaitMessage(1);
+  }
+  return undefined;
+}
+
 /**
  * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without
  * the event, and the election times are compared. This works however the student implements the timeout: by resetting a timer, by
  * counting ticks, or with a flag.
  * @param prepare creates the node
  * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
+ * @param awaitElection lets time pass until the node starts an election, and returns whether it has
  */
 function isElectionPostponed(
   prepare: () => IsolatedNode,
   deliverEvent: (node: IsolatedNode) => boolean,
+  awaitElection = (node: IsolatedNode): boolean => node.awaitCandidacy(),
 ): boolean | undefined {
   const controlNode = prepare();
   const startMs = controlNode.nowMs;
-  if (!controlNode.awaitCandidacy()) return undefined;
+  if (!awaitElection(controlNode)) return undefined;
   const timeoutMs = controlNode.nowMs - startMs;
   const node = prepare();
-  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.awaitCandidacy()) return undefined;
+  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !awaitElection(node)) return undefined;
   const delayMs = node.nowMs - controlNode.nowMs;
   // A short delay proves nothing, because the node may have drawn a new timeout without restarting its timer.
   return delayMs > 0 && delayMs < 0.4 * timeoutMs ? undefined : delayMs > 0;
@@ -88,6 +106,26 @@ function resetsTimerOnHigherTerm(program: StudentProgram): boolean {
     return wasFollower && node.state?.currentTerm === 3;
   };
   return isElectionPostponed(prepare, raiseTerm) === true;
+}
+
+/** n1 elects n2, and then n3 in a later term. Only after that does the first AppendEntries of n2 arrive. */
+function resetsTimerOnStaleLeader(program: StudentProgram): boolean {
+  let staleRequest: string | undefined;
+  const prepare = (): IsolatedNode => {
+    const node = new IsolatedNode(program, 1);
+    const request = electLeader(program, 2, node);
+    const firstTerm = node.state?.currentTerm ?? 0;
+    electLeader(program, 3, node);
+    const isInLaterTerm = (node.state?.currentTerm ?? 0) > firstTerm;
+    staleRequest = isInLaterTerm && node.state?.role === 'follower' ? request : undefined;
+    return node;
+  };
+  const deliverStaleRequest = (node: IsolatedNode): boolean => {
+    node.receive(2, staleRequest);
+    return staleRequest !== undefined;
+  };
+  // n1 owes n3 no response, so its next message to n3 begins an election or a pre-vote.
+  return isElectionPostponed(prepare, deliverStaleRequest, (node) => node.awaitMessage(3) !== undefined) === true;
 }
 
 /**
@@ -135,6 +173,12 @@ export function findNotes(program: StudentProgram): Note[] {
   if (resetsTimerOnHigherTerm(program)) {
     notes.push({
       text: 'A follower restarts its election timer whenever it learns of a later term, even if it has neither heard from a leader nor granted a vote. In this way, a candidate that cannot win can delay one that can.',
+      reread: RULES.electionTimer,
+    });
+  }
+  if (resetsTimerOnStaleLeader(program)) {
+    notes.push({
+      text: 'A follower restarts its election timer at an AppendEntries of an earlier term. In this way, a deposed leader that can send but not receive can keep the others from electing a new one.',
       reread: RULES.electionTimer,
     });
   }

@@ -98,6 +98,17 @@ test.for<[RegExp, string, Edit]>([
     ['(m.term > this.currentTerm)', "(m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
   ],
   [/when it grants a vote/, 'zero-based.ts', ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;']],
+  [/of an earlier term/, 'reference.ts', ['if (m.term < this', 'this.resetTimer(); if (m.term < this']],
+  [
+    /of an earlier term/,
+    'game-loop.ts',
+    ['if (m.term < this', "if (m.type === 'Append') this.postpone(); if (m.term < this"],
+  ],
+  [
+    /of an earlier term/,
+    'pre-vote.ts',
+    ['if (isRequest ||', "if (m.type === 'MsgApp') this.resetElectionTimer(); if (isRequest ||"],
+  ],
 ])('reports the note "%s" for an edit of %s', async ([text, file, edit]) => {
   const notes = await withFixture({ name: '', file, edits: [edit] }, (path) => findNotes(loadProgram(path)));
   expect(notes.map((note) => note.text)).toEqual([expect.stringMatching(text)]);
