@@ -5,6 +5,7 @@
  */
 import { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './isolated-node.ts';
+import type { Stage } from './protocol.ts';
 import { type Property, Violation, isSameEntry } from './safety.ts';
 import {
   type FaultFreePlan,
@@ -37,6 +38,17 @@ const STORM_WINDOW_MS = 500;
 /** The limit is higher for long logs, because each heartbeat may start another series of requests to a follower that is behind. */
 const STORM_MESSAGES_PER_NODE_AND_ENTRY = 60;
 
+/** A steady client sends for the first of these times, and up to the second while its first command is pending. */
+const STEADY_PERIOD_IN_TIMEOUTS = 2;
+const STEADY_LIMIT_IN_TIMEOUTS = 6;
+/** The client slows down for a program with very long timeouts, because long logs are expensive to simulate. */
+const STEADY_COMMANDS_PER_TIMEOUT_MAX = 150;
+/**
+ * A correct leader may answer each response with the entries that have come since, so that every command starts an
+ * exchange that lasts as long as the load. That is no storm. The run just ends after this many messages.
+ */
+const STEADY_MESSAGES_MAX = 3000;
+
 /** The ids of actions in the fault-free phase begin here, far above those of the adversary. */
 const FIRST_ACTION_ID = 1_000_000;
 
@@ -49,7 +61,7 @@ class FaultFreePhase {
   /** The messages of this phase in the order of their arrival. The first `#arrivedCount` of them have arrived. */
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
-  readonly #stormMessageCount: number;
+  #stormMessageCount: number;
 
   constructor(simulation: LabSimulation, { seed, downNodeIds }: FaultFreePlan) {
     this.#simulation = simulation;
@@ -62,6 +74,19 @@ class FaultFreePhase {
       for (const [name, dueMs] of node.timers) node.timers.set(name, dueMs - node.clockMs);
       node.clockMs = 0;
     }
+  }
+
+  get stage(): Stage {
+    return this.#simulation.stage;
+  }
+
+  get messageCount(): number {
+    return this.#messages.length;
+  }
+
+  /** Stops reporting message storms. The caller must then limit the number of messages. */
+  allowStorms(): void {
+    this.#stormMessageCount = Infinity;
   }
 
   takeStep(node: number, trigger: Trigger): Step | undefined {
@@ -142,6 +167,59 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
   );
 }
 
+/** Returns the violation to report if the time for a command has run out, or undefined if the command is done. */
+function findStarvation(
+  phase: FaultFreePhase,
+  leader: LabNode,
+  command: string,
+  sinceText: string,
+): Violation | undefined {
+  const { log } = leader.state;
+  const index = log.findIndex((entry) => entry.command === command) + 1;
+  const createViolation = (property: Property, { id }: LabNode, problemText: string): Violation => {
+    const details = { command, ...(index > 0 && { index }) };
+    return new Violation(property, `${sinceText}, n${id} ${problemText}.`, [...new Set([id, leader.id])], details);
+  };
+
+  const nodes = [leader, ...phase.runningNodes];
+  const lackingNode = nodes.find(({ state }) => !isSameEntry(state.log[index - 1], log[index - 1]));
+  if (lackingNode !== undefined) return createViolation('Commands arrive', lackingNode, 'does not have it in its log');
+  if (phase.stage < 3) return undefined;
+
+  const commandCount = log.slice(0, index).filter((entry) => entry.command !== null).length;
+  const laggingNode = nodes.find(({ appliedCount }) => appliedCount < commandCount);
+  return laggingNode && createViolation('Commands are applied', laggingNode, 'has not applied it');
+}
+
+/**
+ * Sends commands at a fixed rate. The leader must stay, and the first command must not wait for the client to pause.
+ * Later commands may queue up, because Raft demands no throughput.
+ */
+function checkSteadyClient(phase: FaultFreePhase, leader: LabNode, timeoutMs: number, intervalMinMs: number): void {
+  const intervalMs = Math.max(intervalMinMs, Math.ceil(timeoutMs / STEADY_COMMANDS_PER_TIMEOUT_MAX));
+  const messageCountMax = phase.messageCount + STEADY_MESSAGES_MAX;
+  const isDeposed = (): boolean => leader.state.role !== 'leader';
+  const isTooBusy = (): boolean => phase.messageCount > messageCountMax;
+  phase.allowStorms();
+
+  let firstCommand: string | undefined;
+  for (let elapsedMs = intervalMs; !isTooBusy(); elapsedMs += intervalMs) {
+    const input = phase.takeStep(leader.id, { kind: 'command' })?.input;
+    if (input?.kind === 'command') firstCommand ??= input.command;
+    phase.runUntil(() => isDeposed() || isTooBusy(), intervalMs);
+    if (isDeposed()) {
+      const text = `n${leader.id} loses its leadership while a client sends it a command every ${intervalMs} ms.`;
+      throw new Violation('A leader stays', text, [leader.id]);
+    }
+
+    if (firstCommand === undefined || elapsedMs < STEADY_PERIOD_IN_TIMEOUTS * timeoutMs) continue;
+    const sinceText = `A client sends n${leader.id} a command every ${intervalMs} ms. ${formatSeconds(elapsedMs)} after the command ${firstCommand}`;
+    const starvation = findStarvation(phase, leader, firstCommand, sinceText);
+    if (starvation === undefined) return;
+    if (elapsedMs >= STEADY_LIMIT_IN_TIMEOUTS * timeoutMs) throw starvation;
+  }
+}
+
 /**
  * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, its earlier commands and
  * then new ones must reach all running nodes, and from stage 3 on they must apply them. The steps of this phase are added to
@@ -154,6 +232,10 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   const phase = new FaultFreePhase(simulation, plan);
   const leader = awaitLeader(phase, timeoutMs);
   if (simulation.stage < 2) return;
+  if (plan.commandIntervalMs !== undefined) {
+    checkSteadyClient(phase, leader, timeoutMs, plan.commandIntervalMs);
+    return;
+  }
 
   const limitMs =
     timeoutMs * Math.max(REPLICATION_LIMIT_IN_TIMEOUTS, REPLICATION_TIMEOUTS_PER_ENTRY * simulation.longestLogLength);

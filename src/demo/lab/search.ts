@@ -4,6 +4,7 @@ import { omitUndefined } from '../../lib/options.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
 import { diagnose } from './diagnose.ts';
+import { planFocusedRuns } from './focused-runs.ts';
 import { hideUnknownMatchIndex } from './match-index.ts';
 import { findNotes } from './notes.ts';
 import { PersistenceChecker } from './persistence.ts';
@@ -72,6 +73,32 @@ function playNumberedRun(
       ? adversary.planFaultFreePhase()
       : adversary.planPhaseWithDivergedLogs();
   });
+}
+
+/**
+ * Plays the random runs for one stage and cluster size and, if they all pass, the focused ones. It yields undefined for
+ * each run that passes. The seed of each run is derived from `setup.seed`.
+ */
+function* playRuns(
+  setup: RunSetup,
+  randomRunCount: number,
+  persistenceChecker: PersistenceChecker,
+  onAttackEnd: (steps: readonly Step[]) => void,
+): Generator<FailedRun | undefined> {
+  const { stage, clusterSize, seed } = setup;
+  const stageChecker = stage === 4 ? persistenceChecker : undefined;
+  const getRunCount = (): number => randomRunCount * (stageChecker?.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+  let hasFailed = false;
+  for (let runNumber = 0; runNumber < getRunCount(); runNumber++) {
+    const run = playNumberedRun({ ...setup, seed: `${seed}/${runNumber}` }, runNumber, stageChecker, onAttackEnd);
+    hasFailed ||= run !== undefined;
+    yield run;
+  }
+  if (hasFailed) return;
+
+  for (const [runNumber, play] of planFocusedRuns(stage, clusterSize).entries()) {
+    yield play({ ...setup, seed: `${seed}/focused/${runNumber}` });
+  }
 }
 
 /**
@@ -145,18 +172,13 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
     let situations = NO_SITUATIONS;
     const countSituations = (steps: readonly Step[]): void => void (situations = addSituations(situations, steps));
     for (const [position, clusterSize] of sizes.entries()) {
-      const getPlannedRunCount = (): number =>
-        at(runCounts, position) * (stage === 4 && persistenceChecker.note !== undefined ? UNPERSISTED_RUNS_FACTOR : 1);
+      const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}` };
       const failedRuns: FailedRun[] = [];
-      for (
-        let runNumber = 0;
-        runNumber < getPlannedRunCount() && failedRuns.length < FAILED_RUNS_MAX;
-        runNumber++, runCount++
-      ) {
-        const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}/${runNumber}` };
-        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistenceChecker : undefined, countSituations);
-        if (run !== undefined) failedRuns.push(run);
-        if (run !== undefined && (isVerdictOnly || run.actions.length === 0)) break;
+      for (const run of playRuns(setup, at(runCounts, position), persistenceChecker, countSituations)) {
+        runCount += 1;
+        if (run === undefined) continue;
+        failedRuns.push(run);
+        if (isVerdictOnly || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
       }
       if (failedRuns.length === 0) continue;
       const failure = describeFailure(

@@ -101,6 +101,8 @@ export interface FaultFreePlan {
   readonly downNodeIds: readonly number[];
   /** Whether the leader gets three commands at once instead of one. The first of them repeats an earlier command. */
   readonly hasBurst?: boolean;
+  /** If this is set, the leader gets a steady client instead, which waits at least this long between its commands. */
+  readonly commandIntervalMs?: number;
 }
 
 /** Returns the timer of a node that is due first. */

@@ -230,6 +230,22 @@ function findFailedElection(trace: Trace): Finding | undefined {
   );
 }
 
+/** Returns a sentence on a timer that the commands among these steps kept from firing, or '' if there is none. */
+function describePostponedTimer(steps: readonly TracedStep[], leader: number): string {
+  const ownSteps = steps.filter(({ node }) => node === leader);
+  const commandSteps = ownSteps.filter(({ input }) => input.kind === 'command');
+  const timerNames = commandSteps.map(({ effects }) =>
+    effects.filter((effect) => effect.kind === 'setTimer').map(({ name }) => name),
+  );
+  const hasFired = (name: string): boolean =>
+    ownSteps.some(({ input }) => input.kind === 'timer' && input.name === name);
+  const postponedName = timerNames[0]?.find(
+    (name) => !hasFired(name) && timerNames.every((names) => names.includes(name)),
+  );
+  if (postponedName === undefined || commandSteps.length < 2) return '';
+  return ` Meanwhile each of ${commandSteps.length} commands restarts the timer "${postponedName}" of n${leader}, which never fires.`;
+}
+
 /** A node starts an election although a leader of its term is running. */
 const detectNeedlessElection: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
@@ -275,13 +291,14 @@ const detectNeedlessElection: Detector = (step, trace) => {
     );
   }
   const text = `After this step, n${node} hears nothing from n${leader} for ${msSinceLastHeard} ms. Then ${timeoutText}.`;
-  const timerStepWithoutMessages = earlierSteps
-    .slice(earlierSteps.indexOf(lastHeardStep))
-    .find((each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0);
+  const silentSteps = earlierSteps.slice(earlierSteps.indexOf(lastHeardStep));
+  const timerStepWithoutMessages = silentSteps.find(
+    (each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0,
+  );
   const detail =
     timerStepWithoutMessages?.input.kind === 'timer'
       ? ` Meanwhile the timer "${timerStepWithoutMessages.input.name}" of n${leader} fires, and sends nothing.`
-      : '';
+      : describePostponedTimer(silentSteps, leader);
   return createFinding(lastHeardStep.receivedMessage?.sendingStep, text + detail, RULES.heartbeat);
 };
 

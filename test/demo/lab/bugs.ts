@@ -274,6 +274,26 @@ const RARE_EVENT_BUGS: readonly Bug[] = [
     edits: [['this.save(); this.broadcast();', "this.save(); this.broadcast(); this.io.clearTimer('heartbeat');"]],
   },
   {
+    name: 'each command postpones the heartbeat',
+    stage: 2,
+    edits: [['this.save(); this.broadcast();', "this.save(); this.io.setTimer('heartbeat', 20);"]],
+  },
+  {
+    name: 'each command postpones the batch',
+    stage: 2,
+    edits: [...createBatchEdits("this.role === 'leader'"), ['push(command) === 1', 'push(command) > 0']],
+  },
+  {
+    name: 'only an empty AppendEntries resets the election timer',
+    stage: 2,
+    edits: [["'follower'; this.resetTimer();", "'follower'; if (m.entries.length === 0) this.resetTimer();"]],
+  },
+  {
+    name: 'commits only the end of its log',
+    stage: 3,
+    edits: [['let n = this.commitIndex + 1;', 'let n = this.lastIndex;']],
+  },
+  {
     name: 'follower does not store a repeated command',
     stage: 2,
     edits: [

@@ -15,6 +15,12 @@ test.for<[string, RegExp, RegExp, string]>([
     RULES.replicate,
   ],
   ['heartbeats stop after a command', /loses its leadership after a command/, /hears nothing from/, RULES.heartbeat],
+  [
+    'each command postpones the heartbeat',
+    /a command every 17 ms/,
+    /commands restarts the timer "heartbeat"/,
+    RULES.heartbeat,
+  ],
   ['follower does not store a repeated command', /sends the command a again/, /have the same text/, RULES.append],
   ['leader ignores a repeated command', /sends the command a again/, /adds no entry for it/, RULES.clientCommand],
   ['batch appended by a deposed leader', /timer "batch" fires/, /which no leader has created/, RULES.clientCommand],
