@@ -69,6 +69,8 @@ export class Adversary {
   readonly #busyNodes = new Set<LabNode>();
   #hasExploitedWithdrawnVote = false;
   #hasOfferedVote = false;
+  /** In a run that aims at partial writes, this is the probability of a crash after one that is no regression. */
+  #partialWriteCrashProbability: number | undefined;
 
   /** @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their state */
   constructor(simulation: LabSimulation, random: Random, persistenceChecker?: PersistenceChecker) {
@@ -116,6 +118,18 @@ export class Adversary {
       if (nodes.length > 3 && random.chance(0.5)) this.#reelectLeaderWithOverwrittenLog();
     }
     if (this.#burstSize > 0 && isLeader(leader) && random.chance(0.5)) this.#repairAfterLongPrefix(leader);
+  }
+
+  /**
+   * Plays a run that crashes nodes between two writes of one step. It prefers writes that take something back, because
+   * crashes after harmless ones keep the cluster from committing anything that it could lose.
+   */
+  runCrashesBetweenWrites(): void {
+    const random = this.#random;
+    this.#partialWriteCrashProbability = random.pick([0, 0, 0.3]);
+    if (random.chance(0.5)) this.#replicateWithOverlap(random.pick(this.#simulation.nodes));
+    this.runLeadershipPeriods(random.int(1, 3));
+    for (const node of this.#simulation.nodes) this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
   }
 
   /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
@@ -315,6 +329,34 @@ export class Adversary {
     }
   }
 
+  /**
+   * Elects a leader, and lets it send several requests before the first is answered. A bare majority then receives
+   * entries again that have been committed meanwhile: first together with new ones, and then in repeated requests.
+   */
+  #replicateWithOverlap(leader: LabNode): void {
+    const { sentMessages } = this.#simulation;
+    const followers = this.#chooseVoters(leader, true);
+    this.#elect(leader, followers);
+    this.#replicate(leader, followers);
+
+    const firstRequestId = sentMessages.length;
+    for (let remaining = this.#random.int(2, 3); remaining > 0; remaining--) {
+      const messageCount = sentMessages.length;
+      this.#sendCommands(leader, 1);
+      if (sentMessages.length === messageCount) this.#fireTimer(leader);
+    }
+
+    for (const request of sentMessages.slice(firstRequestId)) {
+      const follower = followers.find(({ id }) => id === request.to);
+      if (follower === undefined) continue;
+      const { commitIndex } = leader.state;
+      const firstResponseId = sentMessages.length;
+      this.#deliver(request);
+      this.#exchangeMessages([leader, follower], firstResponseId, () => leader.state.commitIndex > commitIndex);
+    }
+    for (const follower of followers) this.#deliverOldMessages(follower, OLD_MESSAGES_MAX);
+  }
+
   /** Delivers old messages to a node, whether they have reached it before or not. */
   #deliverOldMessages(node: LabNode, count = this.#random.pick([2, OLD_MESSAGES_MAX])): void {
     const firstMessageId = this.#simulation.sentMessages.length;
@@ -462,7 +504,8 @@ export class Adversary {
     const hasWaitedInVain = trigger.kind === 'timer' && sent.length === 0 && state.role === previousState.role;
     if (hasWaitedInVain || (this.#isTicking && sent.length > 0)) this.#busyNodes.delete(node);
     else this.#busyNodes.add(node);
-    this.#crashIfUnpersisted(node, step);
+    if (this.#partialWriteCrashProbability === undefined) this.#crashIfUnpersisted(node, step);
+    else this.#crashBetweenWrites(node, step, this.#partialWriteCrashProbability);
     // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a mistake.
     const hasWithdrawnVote =
       state.currentTerm === previousState.currentTerm && previousState.votedFor !== null && state.votedFor === null;
@@ -485,16 +528,32 @@ export class Adversary {
 
   /** Sometimes crashes a node that has just sent a message without having persisted its state, or has written only a part of it. */
   #crashIfUnpersisted(node: LabNode, step: Step): void {
-    const persistenceChecker = this.#persistenceChecker;
-    const stateLoss = persistenceChecker?.findStateLoss(this.#simulation, step);
+    const stateLoss = this.#persistenceChecker?.findStateLoss(this.#simulation, step);
     if (stateLoss === undefined) return;
     const stepKind = `${step.previousState.role} ${step.state.role} ${step.input.kind} ${stateLoss.fields.join()}`;
     const crashProbability = this.#crashProbabilities.get(stepKind) ?? this.#random.pick([0, 0, 0.3, 1]);
     this.#crashProbabilities.set(stepKind, crashProbability);
-    if (!this.#random.chance(crashProbability)) return;
+    if (this.#random.chance(crashProbability)) this.#crashWithinStep(node, step, stateLoss.callCount);
+  }
+
+  /** Usually crashes a node after a write that is a regression, and with `probability` after another partial write. */
+  #crashBetweenWrites(node: LabNode, step: Step, probability: number): void {
+    const random = this.#random;
+    const writes = this.#persistenceChecker?.listPartialWrites(this.#simulation, step) ?? [];
+    const regressions = writes.filter(({ isRegression }) => isRegression);
+    if (regressions.length > 0 && random.chance(0.7)) {
+      this.#crashWithinStep(node, step, random.pick(regressions).callCount);
+    } else if (writes.length > 0 && random.chance(probability)) {
+      this.#crashWithinStep(node, step, random.pick(writes).callCount);
+    }
+  }
+
+  /** Crashes a node after `callCount` sends and writes of its last step, and looks for the consequences. */
+  #crashWithinStep(node: LabNode, step: Step, callCount: number): void {
+    const persistenceChecker = this.#persistenceChecker;
     // No further crashes are injected for now, because they could hide the consequences of this crash.
     this.#persistenceChecker = undefined;
-    this.#takeStep(node, { kind: 'restart', callCount: stateLoss.callCount });
+    this.#takeStep(node, { kind: 'restart', callCount });
     this.#exploitStateLoss(node, step);
     if (this.#random.chance(0.5)) this.#persistenceChecker = persistenceChecker;
   }

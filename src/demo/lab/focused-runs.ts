@@ -1,10 +1,14 @@
 /** Plans the runs that follow the random ones of a stage. Each aims at a situation that those reach too rarely. */
 import { Random } from '../../lib/random.ts';
+import { Adversary } from './adversary.ts';
+import type { PersistenceChecker } from './persistence.ts';
 import type { Stage } from './protocol.ts';
 import { type FailedRun, type RunSetup, playRun } from './shrink.ts';
 
 /** The times between the commands of a steady client. One is longer than a round trip, and one is shorter. */
 const COMMAND_INTERVALS_MS = [17, 6];
+/** Only a program that has made a partial write gets these runs, because they would show nothing new in another. */
+const PARTIAL_WRITE_RUN_COUNT = 120;
 
 /** Plays one run, and returns it if it has failed. */
 type FocusedRun = (setup: RunSetup) => FailedRun | undefined;
@@ -14,11 +18,26 @@ function playSteadyRun(setup: RunSetup, commandIntervalMs: number): FailedRun | 
   return playRun(setup, () => ({ seed, downNodeIds: [], commandIntervalMs }));
 }
 
+function playPartialWriteRun(setup: RunSetup, persistenceChecker: PersistenceChecker): FailedRun | undefined {
+  return playRun(setup, (simulation) => {
+    new Adversary(simulation, new Random(`${setup.seed}/adversary`), persistenceChecker).runCrashesBetweenWrites();
+    return undefined;
+  });
+}
+
 /** Returns the focused runs for a stage and a cluster size. Three nodes are enough for their situations. */
-export function planFocusedRuns(stage: Stage, clusterSize: number): readonly FocusedRun[] {
+export function planFocusedRuns(
+  stage: Stage,
+  clusterSize: number,
+  persistenceChecker: PersistenceChecker,
+): readonly FocusedRun[] {
   if (clusterSize > 3) return [];
   if (stage === 2 || stage === 3) {
     return COMMAND_INTERVALS_MS.map((intervalMs) => (setup) => playSteadyRun(setup, intervalMs));
+  }
+  if (stage === 4 && persistenceChecker.hasSeenPartialWrite) {
+    const play: FocusedRun = (setup) => playPartialWriteRun(setup, persistenceChecker);
+    return Array.from({ length: PARTIAL_WRITE_RUN_COUNT }, () => play);
   }
   return [];
 }

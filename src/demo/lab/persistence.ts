@@ -23,6 +23,19 @@ interface StateLoss {
   readonly fields: readonly PersistentField[];
 }
 
+/** A write that holds neither the state before its step nor the state after it. */
+interface PartialWrite extends StateLoss {
+  /** Whether the write lacks a term, a vote or an entry that the step as a whole does not give up. */
+  readonly isRegression: boolean;
+}
+
+function isRegression({ previousState, state }: Step, copy: NodeState | undefined): boolean {
+  if (copy === undefined || copy.currentTerm < previousState.currentTerm) return true;
+  const { currentTerm, votedFor, log } = previousState;
+  const hasLostVote = copy.currentTerm === currentTerm && votedFor !== null && copy.votedFor !== votedFor;
+  return hasLostVote || countCommonEntries(log, copy.log) < countCommonEntries(log, state.log);
+}
+
 /** Returns the fields of `state` that a node has lost if it restarts as `copy`. */
 export function findLostFields(state: NodeState, copy: NodeState | undefined): readonly PersistentField[] {
   if (copy === undefined) return ['currentTerm', 'votedFor', 'log'];
@@ -40,6 +53,8 @@ export class PersistenceChecker {
    * leads to a violation.
    */
   note: Note | undefined;
+  /** Whether any step so far had a partial write. */
+  hasSeenPartialWrite = false;
   /**
    * Caches the state of each rebuilt copy, because many runs persist the same states. The value is undefined if the constructor
    * failed.
@@ -49,6 +64,9 @@ export class PersistenceChecker {
   /** Finds the last send of a step after which a crash would lose state, or else such a write. */
   findStateLoss(simulation: LabSimulation, step: Step): StateLoss | undefined {
     const calls = listCalls(step);
+    const [partialWrite] = this.listPartialWrites(simulation, step);
+    this.hasSeenPartialWrite ||= partialWrite !== undefined;
+
     for (const message of step.sent.toReversed()) {
       const copy = this.#rebuildState(simulation, step.node, message.savedState);
       const fields = findLostFields(step.state, copy);
@@ -69,14 +87,21 @@ export class PersistenceChecker {
       const sends = calls.filter(({ kind }) => kind === 'send');
       return { callCount: calls.indexOf(at(sends, message.position)) + 1, fields };
     }
-    // A write before the last one is suspect if it holds neither the state before the step nor the state after it.
+    return partialWrite;
+  }
+
+  /** Returns the partial writes that come before the last write of a step. */
+  listPartialWrites(simulation: LabSimulation, step: Step): readonly PartialWrite[] {
+    const calls = listCalls(step);
+    const partialWrites: PartialWrite[] = [];
     for (const write of calls.filter((call) => call.kind === 'persist').slice(0, -1)) {
       const copy = this.#rebuildState(simulation, step.node, write.json);
       const fields = findLostFields(step.previousState, copy);
-      if (fields.length > 0 && findLostFields(step.state, copy).length > 0)
-        return { callCount: calls.indexOf(write) + 1, fields };
+      if (fields.length > 0 && findLostFields(step.state, copy).length > 0) {
+        partialWrites.push({ callCount: calls.indexOf(write) + 1, fields, isRegression: isRegression(step, copy) });
+      }
     }
-    return undefined;
+    return partialWrites;
   }
 
   #rebuildState(simulation: LabSimulation, from: number, savedState: string | undefined): NodeState | undefined {

@@ -96,7 +96,7 @@ function* playRuns(
   }
   if (hasFailed) return;
 
-  for (const [runNumber, play] of planFocusedRuns(stage, clusterSize).entries()) {
+  for (const [runNumber, play] of planFocusedRuns(stage, clusterSize, persistenceChecker).entries()) {
     yield play({ ...setup, seed: `${seed}/focused/${runNumber}` });
   }
 }

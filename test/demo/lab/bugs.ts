@@ -3,13 +3,26 @@
  * edits apply to the reference solution, unless the bug's name begins with the name of another solution, such as `ticking:`.
  */
 import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
-import { EMPTY_HEARTBEATS, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
+import { EMPTY_HEARTBEATS, type Edit, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
 
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
   readonly stage: Stage;
   /** The kind of code error that the report must show, if the bug is a programming error and not a Raft mistake. */
   readonly errorKind?: CodeError['kind'];
+}
+
+/** If `condition` holds, the follower cuts its log where the request begins, and then persists entry by entry. */
+function createRewriteEdit(condition: string): Edit {
+  return [
+    'let index = m.prevLogIndex;',
+    `let index = m.prevLogIndex;
+    if (${condition}) {
+      this.log.length = index + 1;
+      this.save();
+      for (const entry of m.entries) { this.log.push(entry); this.save(); }
+    }`,
+  ];
 }
 
 const ELECTION_BUGS: readonly Bug[] = [
@@ -355,6 +368,16 @@ const RARE_EVENT_BUGS: readonly Bug[] = [
         }`,
       ],
     ],
+  },
+  {
+    name: 'known entries cut and appended again, with a write for each change',
+    stage: 4,
+    edits: [createRewriteEdit('index + m.entries.length >= this.lastIndex')],
+  },
+  {
+    name: 'known entries cut and appended again if new ones follow',
+    stage: 4,
+    edits: [createRewriteEdit('index + m.entries.length > this.lastIndex')],
   },
   {
     name: 'Figure 8 with a strict check-quorum',
