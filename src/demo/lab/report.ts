@@ -121,7 +121,10 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
   const table = [header, ...rows];
   // The `.` is a dummy last column, which makes `formatTable` pad the real columns. It is removed again.
   const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map((line) => `  ${line.slice(0, -1)}`);
-  const logColumns = Math.max(...table.map(({ log }) => log.length));
+  // If the longest log leaves no room for the timers, padding the other logs would only wrap every row.
+  const longestLogColumns = Math.max(...table.map(({ log }) => log.length));
+  const headerColumns = (margins[0]?.length ?? 0) + longestLogColumns + `  ${header.timerText}`.length;
+  const logColumns = headerColumns <= width ? longestLogColumns : 0;
   const lines = table.flatMap(({ log, timerText }, i) =>
     wrapLine({ margin: margins[i] ?? '', text: `${log.padEnd(logColumns)}  ${timerText}` }, width),
   );
