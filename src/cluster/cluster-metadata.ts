@@ -2,7 +2,9 @@
  * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number of initial members,
  * the used ids, the storage engine, and the number of simulated runs. The current members are in the logs of the nodes.
  *
- *   {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
+ * ```text
+ * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
+ * ```
  */
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';

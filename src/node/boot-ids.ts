@@ -1,7 +1,9 @@
 /**
  * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
- *   boot.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
+ * ```text
+ * boot.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
+ * ```
  *
  * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
  * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the counter in its

@@ -4,8 +4,10 @@
  * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
  * entries (rule `mustAbstain`).
  *
- *   lost.json   {index?, term, lastTerm?, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
- *   damaged/    the truncated segments, as they were before the truncation
+ * ```text
+ * lost.json   {index?, term, lastTerm?, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
+ * damaged/    the truncated segments, as they were before the truncation
+ * ```
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { expectNatural, allowMissing, expectFields } from '../lib/validate.ts';

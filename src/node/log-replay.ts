@@ -1,11 +1,13 @@
 /**
  * Replays the records of the write-ahead log into a Raft log. Their payloads (integers are u64 little-endian):
  *
- *   type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
- *   type 2  base     term | vote | commit | base index | base term | keepLog u8
- *                    Resets the log to begin after the position `base`, unless `keepLog` is set. Every new segment also begins
- *                    with this record, with `keepLog` set, so that older segments can be deleted. Replay ignores `commit` here:
- *                    it belongs to the write in the next record, whose entries may be missing after a crash.
+ * ```text
+ * type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
+ * type 2  base     term | vote | commit | base index | base term | keepLog u8
+ *                  Resets the log to begin after the position `base`, unless `keepLog` is set. Every new segment also begins
+ *                  with this record, with `keepLog` set, so that older segments can be deleted. Replay ignores `commit` here:
+ *                  it belongs to the write in the next record, whose entries may be missing after a crash.
+ * ```
  */
 import { CorruptionError } from '../lib/errors.ts';
 import { type Schema, createCodec, bool, integer, struct } from '../lib/codec/schema.ts';

@@ -3,8 +3,10 @@
  * each member, it also records the id of the member's data directory at first contact, the member's newest boot id, and
  * its client address.
  *
- *   {"format":7,"initialMembers":[1,2,3],"peers":[
- *     {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
+ * ```text
+ * {"format":7,"initialMembers":[1,2,3],"peers":[
+ *   {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
+ * ```
  */
 import type { BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';

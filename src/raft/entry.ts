@@ -2,12 +2,14 @@
  * A log entry and its binary encoding. An entry is encoded once, by the leader that creates it; the same bytes go to
  * the write-ahead log and to every peer.
  *
- *   offset  size  field
- *   0       4     length of payload, u32 little-endian
- *   4       1     kind: 0 no-op, 1 command, 2 configuration
- *   5       8     term, u64
- *   13      8     index, u64
- *   21      n     payload (empty for a no-op)
+ * ```text
+ * offset  size  field
+ * 0       4     length of payload, u32 little-endian
+ * 4       1     kind: 0 no-op, 1 command, 2 configuration
+ * 5       8     term, u64
+ * 13      8     index, u64
+ * 21      n     payload (empty for a no-op)
+ * ```
  */
 import { at } from '../lib/assert.ts';
 import { concatBytes, readUint64, readUint32At, readUint64At, writeUint64, createView } from '../lib/bytes.ts';

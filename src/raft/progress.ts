@@ -1,9 +1,11 @@
 /**
  * The replication progress of one follower, and its flow control (after etcd's tracker).
  *
- *   probe      looks for the last common entry: one append, then a pause until a reply or the next heartbeat
- *   replicate  streams appends: `next` runs ahead of `match`, bounded by a window of messages and bytes in flight
- *   snapshot   the entry at `next` is compacted, so the follower is sent a snapshot, and appends are paused
+ * ```text
+ * probe      looks for the last common entry: one append, then a pause until a reply or the next heartbeat
+ * replicate  streams appends: `next` runs ahead of `match`, bounded by a window of messages and bytes in flight
+ * snapshot   the entry at `next` is compacted, so the follower is sent a snapshot, and appends are paused
+ * ```
  */
 import { assert, defined } from '../lib/assert.ts';
 import type { RaftConfig } from './config.ts';

@@ -2,13 +2,15 @@
  * Writes a bbolt file, the format of etcd's database, sequentially. Such a file is a B+ tree of pages of 4 KiB; all
  * integers are little-endian:
  *
- *   page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of overflow pages u32;
- *                 then `count` elements, followed by their keys and values
- *   leaf element  flags u32 (1: its value is a bucket), offset of the key from this element u32, key length u32, value length u32
- *   branch        key offset u32, key length u32, child page u64; the key is the first key in the child's subtree
- *   bucket        root page u64, sequence u64: each bucket is a separate tree
- *   meta          magic u32, version u32, page size u32, flags u32, root bucket (16 bytes), free list u64, number of pages u64, transaction u64,
- *                 FNV-1a checksum of the preceding fields u64
+ * ```text
+ * page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of overflow pages u32;
+ *               then `count` elements, followed by their keys and values
+ * leaf element  flags u32 (1: its value is a bucket), offset of the key from this element u32, key length u32, value length u32
+ * branch        key offset u32, key length u32, child page u64; the key is the first key in the child's subtree
+ * bucket        root page u64, sequence u64: each bucket is a separate tree
+ * meta          magic u32, version u32, page size u32, flags u32, root bucket (16 bytes), free list u64, number of pages u64, transaction u64,
+ *               FNV-1a checksum of the preceding fields u64
+ * ```
  *
  * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all key-values
  * twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in memory.

@@ -1,12 +1,14 @@
 /**
  * The data directory of a node: its identity and its files.
  *
- *   node.json     {"format","cluster","nodeId","dataDirectoryId","engine","crc32"}: written once, never changed
- *   LOCK.…        the lock of the process that uses the directory, taken before this module is used:
- *                 cluster/directory-lock.ts
- *   wal/          the write-ahead log: wal.ts
- *   snapshots/    checkpoints of the engine `memory`: memory-store.ts
- *   lsm/          the engine `lsm`: lsm/lsm-store.ts
+ * ```text
+ * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","crc32"}: written once, never changed
+ * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
+ *               cluster/directory-lock.ts
+ * wal/          the write-ahead log: wal.ts
+ * snapshots/    checkpoints of the engine `memory`: memory-store.ts
+ * lsm/          the engine `lsm`: lsm/lsm-store.ts
+ * ```
  */
 import { StorageError, getErrorCode } from '../lib/errors.ts';
 import { expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';

@@ -4,7 +4,9 @@
  * The file name identifies the contents, so that the transfer can continue after a restart of either side, and with another
  * sender of the same bytes:
  *
- *   snapshots/incoming-<index>-<term>-<bytes>-<crc32 of all bytes>.part
+ * ```text
+ * snapshots/incoming-<index>-<term>-<bytes>-<crc32 of all bytes>.part
+ * ```
  */
 import { assert, defined } from '../lib/assert.ts';
 import { formatHex32 } from '../lib/bytes.ts';

@@ -2,9 +2,11 @@
  * The format of snapshot files. A file is verified and read in slices, so that a large file does not block the node. snapshot-store.ts
  * manages the files.
  *
- *   {"format":5,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
- *   …                                                      `stateLines` lines of state, then versions (version-lines.ts)
- *   {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
+ * ```text
+ * {"format":5,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
+ * …                                                      `stateLines` lines of state, then versions (version-lines.ts)
+ * {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
+ * ```
  *
  * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an older version
  * of this program can report why it cannot read them.

@@ -1,7 +1,9 @@
 /**
  * The snapshot files of a node (snapshot-file.ts has the format):
  *
- *   snapshots/snapshot-00000000000000001234.jsonl
+ * ```text
+ * snapshots/snapshot-00000000000000001234.jsonl
+ * ```
  *
  * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older snapshot cannot
  * be used instead, because the log entries after the older snapshot may have been compacted. Incoming snapshots have other names (incoming-snapshot.ts).

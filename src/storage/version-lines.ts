@@ -1,9 +1,11 @@
 /**
  * The text encoding of versions in a checkpoint: one JSON object per line, readable with any tool.
  *
- *   {"key":"color","value":"green","revision":9,"subRevision":0,"createRevision":4,"version":3}
- *   {"key":"color","value":"blue","revision":4,"subRevision":1,"createRevision":4,"version":1,"lease":"-17"}
- *   {"key":"size","deleted":true,"revision":7,"subRevision":0}
+ * ```text
+ * {"key":"color","value":"green","revision":9,"subRevision":0,"createRevision":4,"version":3}
+ * {"key":"color","value":"blue","revision":4,"subRevision":1,"createRevision":4,"version":1,"lease":"-17"}
+ * {"key":"size","deleted":true,"revision":7,"subRevision":0}
+ * ```
  *
  * Keys and values that are not readable text are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
  * to 2^53. Each version has exactly one valid encoding.

@@ -2,23 +2,25 @@
  * The script commands for whole nodes, in addition to those in script.ts. The nodes run in virtual time, on disks that can lose
  * unsynced writes. Time passes while a command runs.
  *
- *   cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000]
- *   join                        another node starts and waits to be added
- *   put 1 a=1 [s#2]             sends to n1 and waits for the response; s#2 is sequence number 2 of session s
- *   get 1 a · delete 1 a [s#3] · session 1 s · compact 1 · transfer 1 2 · change 1 add=4 remove=2
- *   send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
- *   fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
- *   power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
- *   back-up 2 · restore 2       copies the node's disk · replaces the disk of a stopped node with the copy
- *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   makes the nth such disk call fail;
- *                               fail 2 all EIO   makes every disk call fail from now on
- *   stall 2 5s                  the node's next sync takes that long
- *   corrupt 2 wal a=1           flips a bit in the file below data/wal that holds these bytes
- *   tear 2 wal 5                cuts that many bytes off the end of the last record in data/wal
- *   slow 1>2 40ms               the link delays messages by up to that long, until `heal`
- *   copy SEL                    holds a copy of each matching message from now on;  held  lists the held messages
- *   release [reversed]          delivers the held messages; with `reversed`, the newest first
- *   data [1…] · files 1 wal|snapshots
+ * ```text
+ * cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000]
+ * join                        another node starts and waits to be added
+ * put 1 a=1 [s#2]             sends to n1 and waits for the response; s#2 is sequence number 2 of session s
+ * get 1 a · delete 1 a [s#3] · session 1 s · compact 1 · transfer 1 2 · change 1 add=4 remove=2
+ * send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
+ * fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
+ * power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
+ * back-up 2 · restore 2       copies the node's disk · replaces the disk of a stopped node with the copy
+ * fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   makes the nth such disk call fail;
+ *                             fail 2 all EIO   makes every disk call fail from now on
+ * stall 2 5s                  the node's next sync takes that long
+ * corrupt 2 wal a=1           flips a bit in the file below data/wal that holds these bytes
+ * tear 2 wal 5                cuts that many bytes off the end of the last record in data/wal
+ * slow 1>2 40ms               the link delays messages by up to that long, until `heal`
+ * copy SEL                    holds a copy of each matching message from now on;  held  lists the held messages
+ * release [reversed]          delivers the held messages; with `reversed`, the newest first
+ * data [1…] · files 1 wal|snapshots
+ * ```
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
  *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained "some words"

@@ -2,27 +2,29 @@
  * The script commands for a network of Raft cores, in addition to those in script.ts. No message arrives until the script
  * delivers it, and no timer fires until the script lets time pass.
  *
- *   cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   sets for a node the terms of its log entries, its durable
- *                              term, its timeout offset, and the rate of its clock
- *   campaign 1                 starts an election now
- *   propose 1 x [y…]           proposes uniquely named commands;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  lease reads
- *   transfer 1 t 2|best        transfers leadership
- *   change 1 c add=4 learner=5 promote=5 remove=2   requests these membership changes together, under the name c
- *   deliver [SEL]              delivers the messages that are not held;  deliver-all [SEL]  repeats that until none is left
- *   tick 50ms                  lets time pass and timers fire; delivers nothing
- *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
- *   run 500ms                  lets time pass and delivers every message immediately
- *   damage 2 after=3           a stopped node loses its entries after index 3, but knows how long its log was
- *   damage 2 after=3 unknown-size   the same, but the node does not know how long its log was
- *   damage 2 after=3 unnoticed the same, but the node does not know that it lost anything
- *   damage 2 after=3 reverted  the same, but the lost entries are replaced by those of the node's initial log
- *   wipe 2                     a removed node gets an empty disk, and waits to be added
- *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
- *   refused 2 1                n1 refuses a connection from n2
- *   sync 2 held|auto           held: writes wait for `persist 2 [count]`; auto: they persist at once;  fail 2  the disk fails
- *   exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
- *   client-waiting 2 on|off    a client waits at this node for entries to be applied
- *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
+ * ```text
+ * cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   sets for a node the terms of its log entries, its durable
+ *                            term, its timeout offset, and the rate of its clock
+ * campaign 1                 starts an election now
+ * propose 1 x [y…]           proposes uniquely named commands;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  lease reads
+ * transfer 1 t 2|best        transfers leadership
+ * change 1 c add=4 learner=5 promote=5 remove=2   requests these membership changes together, under the name c
+ * deliver [SEL]              delivers the messages that are not held;  deliver-all [SEL]  repeats that until none is left
+ * tick 50ms                  lets time pass and timers fire; delivers nothing
+ * wait 300ms                 lets time pass and fires no timer: every thread is stopped
+ * run 500ms                  lets time pass and delivers every message immediately
+ * damage 2 after=3           a stopped node loses its entries after index 3, but knows how long its log was
+ * damage 2 after=3 unknown-size   the same, but the node does not know how long its log was
+ * damage 2 after=3 unnoticed the same, but the node does not know that it lost anything
+ * damage 2 after=3 reverted  the same, but the lost entries are replaced by those of the node's initial log
+ * wipe 2                     a removed node gets an empty disk, and waits to be added
+ * crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
+ * refused 2 1                n1 refuses a connection from n2
+ * sync 2 held|auto           held: writes wait for `persist 2 [count]`; auto: they persist at once;  fail 2  the disk fails
+ * exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
+ * client-waiting 2 on|off    a client waits at this node for entries to be applied
+ * hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
+ * ```
  *
  * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5`
  *   · `x committed|pending|rejected|unknown` · `r readable` · `x`: request x has a response

@@ -2,19 +2,21 @@
  * Runs test scripts, which consist of commands, `---`, and the expected output. This file has the common commands. The commands
  * and conditions for Raft cores are in raft-script.ts, and those for whole nodes are in node-script.ts.
  *
- *   cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
- *   crash 2 · restart 2
- *   elect 1                    makes n1 the leader, without printing the election
- *   partition 1 2 | 3          cuts every link between the groups
- *   cut SEL · lose SEL         drops matching messages when they are sent
- *   heal                       ends every cut, loss and partition
- *   hold SEL                   holds back matching messages, both in flight and future
- *   release                    releases the held messages
- *   deliver|drop|duplicate|reverse SEL   acts on the matching messages that are in flight now
- *   run 500ms · run until CONDITION [within 5s]
- *   expect CONDITION
- *   hide commit · show [commit]   hides or shows a kind of event in the trace
- *   status [1…]
+ * ```text
+ * cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
+ * crash 2 · restart 2
+ * elect 1                    makes n1 the leader, without printing the election
+ * partition 1 2 | 3          cuts every link between the groups
+ * cut SEL · lose SEL         drops matching messages when they are sent
+ * heal                       ends every cut, loss and partition
+ * hold SEL                   holds back matching messages, both in flight and future
+ * release                    releases the held messages
+ * deliver|drop|duplicate|reverse SEL   acts on the matching messages that are in flight now
+ * run 500ms · run until CONDITION [within 5s]
+ * expect CONDITION
+ * hide commit · show [commit]   hides or shows a kind of event in the trace
+ * status [1…]
+ * ```
  *
  * SEL is a selector for `parseSelector`, such as `1>2 append`, `>2`, `first votes from 1`.
  * CONDITION: `leader` · `leader 1` · `no leader` · `converged`

@@ -2,7 +2,9 @@
  * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
  * the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard marker. For shard 417:
  *
- *   \0shard\0417   417 2903 8871
+ * ```text
+ * \0shard\0417   417 2903 8871
+ * ```
  *
  * The first transaction across the clusters (two-phase.ts) writes the list of numbers atomically. The list never changes
  * afterwards, so while some clusters are down, the others know which shards are missing.

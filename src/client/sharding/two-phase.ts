@@ -2,12 +2,14 @@
  * Two-phase commit over several clusters, called shards, which only need local transactions. The coordinator runs in a client. It
  * stores its decision in a key (the "record") on one shard (the "home shard"), so other clients can finish after a crash.
  *
- *   \0coordinator\0carl   7 committed                                     the last decision of the coordinator "carl"
- *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
+ * ```text
+ * \0coordinator\0carl   7 committed                                     the last decision of the coordinator "carl"
+ * \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
  *
- *   prepare   on all shards but the home shard: if nothing that was read has changed, lock the keys
- *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
- *   finish    on the locked shards, after the caller has its response: apply the new values and release the locks
+ * prepare   on all shards but the home shard: if nothing that was read has changed, lock the keys
+ * decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
+ * finish    on the locked shards, after the caller has its response: apply the new values and release the locks
+ * ```
  *
  * While the record says 7, transaction 8 is undecided, and the old values are valid. Once it says "8 committed", the new
  * values are valid, and must be applied. If it says anything else or is missing, the locks must be rolled back. A client that

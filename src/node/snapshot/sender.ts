@@ -2,9 +2,11 @@
  * Sends snapshots to followers (§7), with at most one transfer per follower. Parts are sent in order, each in its own frame, and
  * only a few at a time, so that heartbeats pass between them. Parts that the receiver already has are skipped.
  *
- *   verify ──► offer ──► send ──► wait for `snapshotEnd`, which the receiver sends after installing
- *                ▲         │
- *                └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
+ * ```text
+ * verify ──► offer ──► send ──► wait for `snapshotEnd`, which the receiver sends after installing
+ *              ▲         │
+ *              └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
+ * ```
  *
  * A transfer is aborted if the follower does not respond or makes no progress for a long time. Then the Raft core probes the
  * follower again, and may request another snapshot.

@@ -1,33 +1,35 @@
 /**
  * Decodes the requests of the JSON-lines protocol, without any I/O. replies.ts encodes the replies.
  *
- *   {"Set":{"key":"a","value":"1"}}                        {"status":"ok","index":7,"revision":5}
- *   {"Get":{"key":"a"}}                                    {"status":"ok","data":"1"} | {"status":"not_found"}
- *   {"Delete":{"key":"a"}}                                 {"status":"ok","index":8,"revision":6,"existed":true}
- *   {"Scan":{"prefix":"a","after":"a7"?,"limit":10}}       {"status":"ok","revision":20,"data":[{"key":"a8","value":"1",…}],"more":false}
- *                                                          a key-value is {"key","value","revision","created","version","lease"?}
- *   {"Cas":{"key":"a","expected":"1"|null,"value":"2"}}    {"status":"ok","index":9,"revision":7} |
- *                                                          {"status":"error","code":"compare_failed","message":"…","actual":"3"|null}
- *   {"Txn":{"if":[{"key":"a","value":"1"|null},{"key":"a","token":7}],"then":[{"Set":{…}},{"Get":{…}},{"Delete":{…}}],"else":[…]}}
- *                                                          {"status":"ok","index":10,"revision":8,"succeeded":true,"results":[{"status":"ok",…},…]}
- *   {"BeginTx":{"tx_id":"t","ops":[{"Put":{"key":"a","value":"1"}},{"Delete":{"key":"b"}}]}}
- *                                                          {"status":"ok","tx_id":"t","decision":"commit","begin_index":5,"decide_index":5} |
- *                                                          {"status":"aborted","tx_id":"t","reason":"…"}
- *   {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms an earlier commit
- *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
- *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
- *   {"Unlock":{"name":"a","token":7}}                      the same replies as for Lock
- *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":17}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
- *                                                          "previous":true adds "previous":"0"|null, the previous value
- *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
- *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
- *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
+ * ```text
+ * {"Set":{"key":"a","value":"1"}}                        {"status":"ok","index":7,"revision":5}
+ * {"Get":{"key":"a"}}                                    {"status":"ok","data":"1"} | {"status":"not_found"}
+ * {"Delete":{"key":"a"}}                                 {"status":"ok","index":8,"revision":6,"existed":true}
+ * {"Scan":{"prefix":"a","after":"a7"?,"limit":10}}       {"status":"ok","revision":20,"data":[{"key":"a8","value":"1",…}],"more":false}
+ *                                                        a key-value is {"key","value","revision","created","version","lease"?}
+ * {"Cas":{"key":"a","expected":"1"|null,"value":"2"}}    {"status":"ok","index":9,"revision":7} |
+ *                                                        {"status":"error","code":"compare_failed","message":"…","actual":"3"|null}
+ * {"Txn":{"if":[{"key":"a","value":"1"|null},{"key":"a","token":7}],"then":[{"Set":{…}},{"Get":{…}},{"Delete":{…}}],"else":[…]}}
+ *                                                        {"status":"ok","index":10,"revision":8,"succeeded":true,"results":[{"status":"ok",…},…]}
+ * {"BeginTx":{"tx_id":"t","ops":[{"Put":{"key":"a","value":"1"}},{"Delete":{"key":"b"}}]}}
+ *                                                        {"status":"ok","tx_id":"t","decision":"commit","begin_index":5,"decide_index":5} |
+ *                                                        {"status":"aborted","tx_id":"t","reason":"…"}
+ * {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms an earlier commit
+ * {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
+ * {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
+ * {"Unlock":{"name":"a","token":7}}                      the same replies as for Lock
+ * {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":17}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
+ *                                                        "previous":true adds "previous":"0"|null, the previous value
+ * "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
+ * "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
+ * "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
  *
- *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}; with "learner":true the node stays a learner
- *   {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
- *   {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
- *   "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
- *   "Compact" | {"Compact":{}}                             {"status":"ok","index":14}
+ * {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}; with "learner":true the node stays a learner
+ * {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
+ * {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
+ * "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
+ * "Compact" | {"Compact":{}}                             {"status":"ok","index":14}
+ * ```
  *
  * Names on the wire are snake_case. `"ttl_ms":30000` in a Set or Cas makes the key expire; without it, a Set makes the key
  * permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a retry harmless.

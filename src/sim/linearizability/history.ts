@@ -4,11 +4,13 @@
  *
  * Each line holds one object. Times are nanoseconds as decimal strings, and `null` is an absent value:
  *
- *   {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}
- *   {"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}
- *   {"process":2,"op":"cas","key":"k","value":"w","expected":"v","swapped":true,"start":"30","end":"41","outcome":"ok"}
- *   {"process":1,"op":"delete","key":"k","existed":true,"start":"50","end":"62","outcome":"ok"}
- *   {"process":3,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],…}
+ * ```text
+ * {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}
+ * {"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}
+ * {"process":2,"op":"cas","key":"k","value":"w","expected":"v","swapped":true,"start":"30","end":"41","outcome":"ok"}
+ * {"process":1,"op":"delete","key":"k","existed":true,"start":"50","end":"62","outcome":"ok"}
+ * {"process":3,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],…}
+ * ```
  */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { decodeUtf8, stripByteOrderMark } from '../../lib/bytes.ts';

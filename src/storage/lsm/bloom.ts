@@ -3,8 +3,10 @@
  * lie within 64 consecutive bytes, so that a lookup touches only one CPU cache line ("Cache-, Hash- and Space-Efficient
  * Bloom Filters", Putze, Sanders and Singler 2007). The price is slightly more false positives.
  *
- *   bytes 0..n-2   cache lines of 64 bytes (512 bits), least significant bit first
- *   byte  n-1      how many bits each key sets, 1..30
+ * ```text
+ * bytes 0..n-2   cache lines of 64 bytes (512 bits), least significant bit first
+ * byte  n-1      how many bits each key sets, 1..30
+ * ```
  *
  * An empty filter matches every key. The hash is part of the format, and never changes within a format version.
  */

@@ -1,13 +1,15 @@
 /**
  * The format in which a checkpoint is sent to a peer: a header, then the files.
  *
- *   offset  size  field
- *   0       8     "OXIDECKP"
- *   8       4     format, u32; all integers are little-endian
- *   12      4     length n of the JSON
- *   16      4     CRC-32 of the preceding 16 bytes and of the JSON
- *   20      n     JSON: position, size and checksum of the state file, tables with their levels
- *   20+n          the state file, then the tables in the order of the header
+ * ```text
+ * offset  size  field
+ * 0       8     "OXIDECKP"
+ * 8       4     format, u32; all integers are little-endian
+ * 12      4     length n of the JSON
+ * 16      4     CRC-32 of the preceding 16 bytes and of the JSON
+ * 20      n     JSON: position, size and checksum of the state file, tables with their levels
+ * 20+n          the state file, then the tables in the order of the header
+ * ```
  *
  * The checksum of the whole stream can be computed from the header alone. The receiver assigns its own file numbers.
  */

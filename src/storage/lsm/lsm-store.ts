@@ -2,10 +2,12 @@
  * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one streams the existing files, and installing one
  * switches the manifest to the received files. The node's log is the write-ahead log.
  *
- *   lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
- *   lsm/000123.sst                       tables (table-writer.ts)
- *   lsm/000124.state                     a checkpoint without its versions (state-file.ts)
- *   lsm/incoming-…                       a checkpoint that is being received (incoming-files.ts)
+ * ```text
+ * lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
+ * lsm/000123.sst                       tables (table-writer.ts)
+ * lsm/000124.state                     a checkpoint without its versions (state-file.ts)
+ * lsm/incoming-…                       a checkpoint that is being received (incoming-files.ts)
+ * ```
  */
 import { assert } from '../../lib/assert.ts';
 import { getParentPath, removeQuietly } from '../files.ts';

@@ -1,10 +1,12 @@
 /**
  * The manifest: a log of edits that lists the files of the tree. Files that it does not list are called orphans.
  *
- *   CURRENT           MANIFEST-000007 1234 0a1b2c3d     the current manifest, its durable size when it became current, and the
- *                                                       CRC-32 of the preceding text; replaced atomically
- *   MANIFEST-000007   records (../wal/record.ts), whose segment number is the manifest's number: first the whole state,
- *                     then edits, each followed by a sync mark (an empty record) once it is durable
+ * ```text
+ * CURRENT           MANIFEST-000007 1234 0a1b2c3d     the current manifest, its durable size when it became current, and the
+ *                                                     CRC-32 of the preceding text; replaced atomically
+ * MANIFEST-000007   records (../wal/record.ts), whose segment number is the manifest's number: first the whole state,
+ *                   then edits, each followed by a sync mark (an empty record) once it is durable
+ * ```
  *
  * An invalid record with no later sync mark is a torn tail, and is dropped. Records before a sync mark were durable, so an invalid one
  * means corruption. If a crash left a torn tail or an edit without its sync mark, the state is written to a new manifest.

@@ -1,30 +1,36 @@
 /**
  * Writes tables: immutable sorted files of versions. This is version 1 of the format. All integers are little-endian:
  *
- *   file        data block 0 … data block n-1, filter block, index block, properties block, footer (without gaps)
- *   block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind;
- *               the CRC is seeded with the block's offset in the file (mod 2^32), so that the position is checked too
- *   varint      seven bits per byte, least significant first; the top bit is set if more bytes follow
+ * ```text
+ * file        data block 0 … data block n-1, filter block, index block, properties block, footer (without gaps)
+ * block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind;
+ *             the CRC is seeded with the block's offset in the file (mod 2^32), so that the position is checked too
+ * varint      seven bits per byte, least significant first; the top bit is set if more bytes follow
+ * ```
  *
  * Data and index blocks hold entries, then restart points:
  *
- *   content     entry…, offset of each restart point in the block (4 each), number of restart points (4)
- *   entry       shared varint, unshared varint, tail length varint, the last `unshared` bytes of the key, tail
+ * ```text
+ * content     entry…, offset of each restart point in the block (4 each), number of restart points (4)
+ * entry       shared varint, unshared varint, tail length varint, the last `unshared` bytes of the key, tail
+ * ```
  *
  * The key begins with the first `shared` bytes of the previous key. `shared` is 0 at a restart point, which is every 16th entry of a data
  * block and every entry of an index block. Each byte of a key is one latin-1 character. Entries are sorted by key, then
  * by descending revision.
  *
- *   data tail   revision varint, flags (1), [create revision varint, count of puts varint], [sub-revision varint],
- *               [lease, 8], value
- *               flag 1: tombstone; flag 2: first put of the key (create revision = revision, count = 1); both omit these two
- *               flag 4: the sub-revision is stored; flag 8: the lease is stored; a field that is not stored is 0
- *   index tail  revision varint, offset varint, length varint of a data block; key and revision are those of that block's last entry
- *   filter      see bloom.ts
- *   properties  varints: data blocks, versions, obsolete versions, lowest revision, highest revision; then first and last key,
- *               each as length varint and bytes; all of these are checked against the manifest
- *   footer      offset of the filter block (8), of the index block (8), of the properties block (8), length of the file (8),
- *               format version (4), CRC-32 (4) of the footer so far, seeded with the footer's offset, "OXIDESST" (8)
+ * ```text
+ * data tail   revision varint, flags (1), [create revision varint, count of puts varint], [sub-revision varint],
+ *             [lease, 8], value
+ *             flag 1: tombstone; flag 2: first put of the key (create revision = revision, count = 1); both omit these two
+ *             flag 4: the sub-revision is stored; flag 8: the lease is stored; a field that is not stored is 0
+ * index tail  revision varint, offset varint, length varint of a data block; key and revision are those of that block's last entry
+ * filter      see bloom.ts
+ * properties  varints: data blocks, versions, obsolete versions, lowest revision, highest revision; then first and last key,
+ *             each as length varint and bytes; all of these are checked against the manifest
+ * footer      offset of the filter block (8), of the index block (8), of the properties block (8), length of the file (8),
+ *             format version (4), CRC-32 (4) of the footer so far, seeded with the footer's offset, "OXIDESST" (8)
+ * ```
  *
  * A file is an orphan until the manifest lists it. The caller syncs the directory.
  */

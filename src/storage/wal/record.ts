@@ -1,12 +1,14 @@
 /**
  * The binary encoding of log records.
  *
- *   offset  size  field
- *   0       4     length of the payload, u32; all integers are little-endian
- *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], followed by the record from byte 8 on
- *   8       1     type, 1..255
- *   9       4     synced offset: when the record was written, this segment was known to be durable up to this offset
- *   13      n     payload
+ * ```text
+ * offset  size  field
+ * 0       4     length of the payload, u32; all integers are little-endian
+ * 4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], followed by the record from byte 8 on
+ * 8       1     type, 1..255
+ * 9       4     synced offset: when the record was written, this segment was known to be durable up to this offset
+ * 13      n     payload
+ * ```
  *
  * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written by a client into a
  * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.

@@ -2,13 +2,15 @@
  * Segment files of the write-ahead log: the header, the records, and whether an invalid record is a torn tail or damage. Works
  * on the bytes of a whole file.
  *
- *   offset  size  field
- *   0       8     magic, "OXIDEWAL"
- *   8       4     format version, u32; all integers are little-endian
- *   12      4     number of this segment
- *   16      4     final size of the previous segment, which shows whether records are missing at its end; 0 for segment 1
- *   20      4     CRC-32 of the preceding 20 bytes
- *   24      …     records (record.ts)
+ * ```text
+ * offset  size  field
+ * 0       8     magic, "OXIDEWAL"
+ * 8       4     format version, u32; all integers are little-endian
+ * 12      4     number of this segment
+ * 16      4     final size of the previous segment, which shows whether records are missing at its end; 0 for segment 1
+ * 20      4     CRC-32 of the preceding 20 bytes
+ * 24      …     records (record.ts)
+ * ```
  *
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */

@@ -2,8 +2,10 @@
  * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type and
  * a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
  *
- *   wal/000001.wal   header | record | record | …
- *   wal/000002.wal   header | record | … | zeros    ← appended to
+ * ```text
+ * wal/000001.wal   header | record | record | …
+ * wal/000002.wal   header | record | … | zeros    ← appended to
+ * ```
  *
  * The current file is preallocated beyond its records. While its size and its allocated blocks stay the same, a sync writes only the
  * records. Otherwise the sync also waits for the file system's journal, and takes two to four times as long.

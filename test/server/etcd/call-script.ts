@@ -2,15 +2,17 @@
  * Runs the scripts in scripts/calls, which list etcd API calls and their responses. Messages are written as in etcd's JSON
  * gateway, except that field names have no quotes and bytes are plain text.
  *
- *   Put {key: "a"}             makes a call
- *   Put token=x {key: "a"}     makes a call with the gRPC metadata `token: x`
- *   head Status {}             shows the revision in the header of the response, and nothing else
- *   Watch {create_request: …}  sends a message on a stream; a script has one stream per method
- *   receive 2                  waits for that many more responses on the stream that was used last
- *   receive 3 events           waits for that many more events on that stream
- *   begin A Lock {name: …}     starts a call in the background and names it A
- *   end A · cancel A           `end` waits for the response of that call, and `cancel` cancels the call
- *   until 2 {key: "a"}         repeats a range request until it returns that many keys
+ * ```text
+ * Put {key: "a"}             makes a call
+ * Put token=x {key: "a"}     makes a call with the gRPC metadata `token: x`
+ * head Status {}             shows the revision in the header of the response, and nothing else
+ * Watch {create_request: …}  sends a message on a stream; a script has one stream per method
+ * receive 2                  waits for that many more responses on the stream that was used last
+ * receive 3 events           waits for that many more events on that stream
+ * begin A Lock {name: …}     starts a call in the background and names it A
+ * end A · cancel A           `end` waits for the response of that call, and `cancel` cancels the call
+ * until 2 {key: "a"}         repeats a range request until it returns that many keys
+ * ```
  *
  * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's revision first.
  * `"x*1000"` stands for a thousand x's.

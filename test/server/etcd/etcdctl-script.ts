@@ -1,18 +1,20 @@
 /**
  * Runs the scripts in scripts/etcdctl, which list `etcdctl` commands and their expected output.
  *
- *   put a 1 · -w json get a      runs any command; an argument with spaces is written as a JSON string
- *   on 2 get a                   runs the command at the second node
- *   --endpoints ~1,~3 get a      runs the command at any of these nodes
- *   move-leader FOLLOWER         FOLLOWER and LEADER stand for the ids of nodes that had these roles when the block began
- *   put a <x*1000                runs the command with a thousand x's as standard input
- *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
- *   set a=1 b=2                  puts these keys one after the other, and prints nothing
- *   begin A watch a              starts a command in the background and names it A
- *   stdin A progress             writes a line to the standard input of command A
- *   until A PATTERN              waits until the command has printed a match of the pattern
- *   output A · end A · stop A    `output` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
- *   wait PATTERN get a           repeats a command until it prints a match of the pattern
+ * ```text
+ * put a 1 · -w json get a      runs any command; an argument with spaces is written as a JSON string
+ * on 2 get a                   runs the command at the second node
+ * --endpoints ~1,~3 get a      runs the command at any of these nodes
+ * move-leader FOLLOWER         FOLLOWER and LEADER stand for the ids of nodes that had these roles when the block began
+ * put a <x*1000                runs the command with a thousand x's as standard input
+ * txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
+ * set a=1 b=2                  puts these keys one after the other, and prints nothing
+ * begin A watch a              starts a command in the background and names it A
+ * stdin A progress             writes a line to the standard input of command A
+ * until A PATTERN              waits until the command has printed a match of the pattern
+ * output A · end A · stop A    `output` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
+ * wait PATTERN get a           repeats a command until it prints a match of the pattern
+ * ```
  *
  * Blank lines divide a script into blocks, and each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
  * values are shown as text, and headers show only the revision.

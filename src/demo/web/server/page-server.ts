@@ -1,9 +1,11 @@
 /**
  * The HTTP server of `oxide-kv learn`. It trusts no client, reads no request body, and has three routes:
  *
- *     GET /                                       the page
- *     PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns the withheld lessons
- *     PUT /class?token=TOKEN&view=URL&reveal=…    takes the lessons that the teacher reveals, returns a `ClassSummary`
+ * ```text
+ * GET /                                       the page
+ * PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns the withheld lessons
+ * PUT /class?token=TOKEN&view=URL&reveal=…    takes the lessons that the teacher reveals, returns a `ClassSummary`
+ * ```
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
  */
